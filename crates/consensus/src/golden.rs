@@ -5,7 +5,7 @@ use std::path::Path;
 use bytes::Bytes;
 use tidegate_golden::{Form, check, unlisted};
 
-use crate::{row, wire};
+use crate::{history, row, wire};
 
 #[test]
 fn golden_messages_and_rows_are_read_and_written_unchanged() {
@@ -29,6 +29,8 @@ fn golden_messages_and_rows_are_read_and_written_unchanged() {
         Form::message::<wire::TransferReplyW>(),
         Form::message::<wire::FlushedW>(),
         Form::message::<wire::AppliedW>(),
+        Form::message::<history::Epoch>(),
+        Form::message::<history::History>(),
         Form::bytes("Row", [row.into()], rewrite),
     ];
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));

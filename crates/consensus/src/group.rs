@@ -261,15 +261,22 @@ impl Group {
         let cell: Arc<OnceLock<Raft<Types, Driver>>> = Arc::default();
         let leads = Arc::clone(&cell);
         let leading = Arc::new(move || leads.get().is_some_and(Raft::is_leader));
-        let network =
-            Network { group, transport, machine: Arc::clone(&machine), told: Arc::default() };
-        let driver = Driver::open(group, store.clone(), machine, leading)?;
+        let driver = Driver::open(group, store.clone(), Arc::clone(&machine), leading)?;
+        let history = Arc::clone(&driver.history);
+        let network = Network {
+            group,
+            transport,
+            machine,
+            told: Arc::default(),
+            confirmed: BTreeMap::new(),
+            history: Arc::clone(&history),
+        };
         let log = GroupLog::new(group, store.clone());
         let raft = Runtime::scope(seed, Raft::new(me.0, raft_config, network, log, driver))
             .await
             .map_err(|e| StartError::Raft(e.to_string()))?;
         let _first = cell.set(raft.clone()).is_ok();
-        let server = Server::new(raft.clone(), store.clone());
+        let server = Server::new(raft.clone(), store.clone(), history);
         Ok(Self(Arc::new(Inner {
             raft,
             me,

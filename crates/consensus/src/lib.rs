@@ -11,6 +11,7 @@
 #[cfg(test)]
 mod golden;
 mod group;
+mod history;
 mod log;
 mod machine;
 mod network;
@@ -26,6 +27,7 @@ pub use group::{
     Group, GroupConfig, GroupStatus, Image, MembershipError, ProposeError, Proposed, ReadError,
     StartError, Timings, forget_group, is_half_forgotten, is_remembered, remembered,
 };
+pub use history::History;
 pub use machine::{Applied, Committed, EntryPosition, Frozen, Machine, applied_index};
 pub use network::{Transport, TransportError};
 pub use recovery::{LogEnd, begin_at, commit_tail, log_end, tail};

@@ -12,6 +12,7 @@ use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use crate::{
+    history::{History, SharedHistory},
     log::io_error,
     row,
     types::{
@@ -91,6 +92,7 @@ enum Source {
 #[derive(Clone)]
 pub(crate) struct SnapshotData {
     source: Source,
+    pub(crate) history: History,
     time: u64,
 }
 
@@ -102,8 +104,8 @@ impl core::fmt::Debug for SnapshotData {
 
 impl SnapshotData {
     /// What another node sent.
-    pub(crate) fn received(chunks: Vec<Bytes>, time: u64) -> Self {
-        Self { source: Source::Received(chunks), time }
+    pub(crate) fn received(chunks: Vec<Bytes>, time: u64, history: History) -> Self {
+        Self { source: Source::Received(chunks), history, time }
     }
 
     /// The time of its last entry.
@@ -142,6 +144,7 @@ pub(crate) struct Driver {
     machine: Arc<dyn Machine>,
     last: Option<LogId>,
     membership: StoredMembership,
+    pub(crate) history: SharedHistory,
     time: u64,
     leading: Arc<dyn Fn() -> bool + Send + Sync>,
 }
@@ -157,7 +160,8 @@ impl Driver {
         let membership =
             wire::read_stored_membership(applied.membership.as_ref()).map_err(io_error)?;
         let last = applied.last.map(wire::read_log_id);
-        Ok(Self { group, store, machine, last, membership, time: applied.time, leading })
+        let history = Arc::new(applied.history.unwrap_or_default().into());
+        Ok(Self { group, store, machine, last, membership, history, time: applied.time, leading })
     }
 
     fn position(&self, batch: &mut Batch) {
@@ -165,6 +169,7 @@ impl Driver {
             last: self.last.as_ref().map(wire::log_id),
             membership: Some(wire::stored_membership(&self.membership)),
             time: self.time,
+            history: Some(self.history.lock().clone()),
         };
         batch.put(Tree::Meta, NodeStore::group_key(self.group, b"applied"), row::seal(&applied));
     }
@@ -186,6 +191,7 @@ impl Driver {
                 None
             }
         };
+        self.history.lock().push(self.last.as_ref(), &log_id, payload.as_ref().map(|_| self.time));
         self.last = Some(log_id);
         let at =
             EntryPosition { index: log_id.index, term: log_id.leader_id.term, time: self.time };
@@ -218,8 +224,11 @@ impl Driver {
     }
 
     fn freeze(&self) -> io::Result<GroupSnapshot> {
-        let snapshot =
-            SnapshotData { source: Source::Frozen(self.machine.freeze()?), time: self.time };
+        let snapshot = SnapshotData {
+            source: Source::Frozen(self.machine.freeze()?),
+            history: self.history.lock().clone(),
+            time: self.time,
+        };
         Ok(GroupSnapshot { meta: self.meta(), snapshot })
     }
 
@@ -273,6 +282,7 @@ impl RaftStateMachine<Types> for Driver {
         self.membership = meta.last_membership.clone();
         // Part of the state: a node that took a snapshot must give later entries the same times as one that applied everything.
         self.time = snapshot.time;
+        *self.history.lock() = snapshot.history;
         self.position(&mut batch);
         self.store.committer().commit(&batch).await.map_err(io_error)?;
         let term = meta.last_log_id.as_ref().map_or(0, |id| id.leader_id.term);

@@ -1,6 +1,7 @@
 //! Calls to the other voters, as bytes over a transport.
 
 use core::{future::Future, pin::Pin, time::Duration};
+use std::collections::BTreeMap;
 use std::sync::{
     Arc,
     atomic::{AtomicU64, Ordering},
@@ -16,10 +17,12 @@ use openraft::{
         TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
     },
 };
+use parking_lot::Mutex;
 use prost::Message;
 use tidegate_replica::{GroupId, NodeId};
 
 use crate::{
+    history::{Epoch, SharedHistory},
     machine::{Machine, SnapshotData},
     types::{GroupSnapshot, Types, Vote},
     wire::{
@@ -62,6 +65,9 @@ const PART_TRIES: u32 = 10;
 /// Pause before a part is sent again.
 const PART_PAUSE: Duration = Duration::from_millis(200);
 
+/// The last log index that a voter has confirmed, and the vote of the leader that it confirmed it to.
+type Confirmed = Arc<Mutex<Option<(Vote, u64)>>>;
+
 /// Makes connections for one group.
 pub(crate) struct Network {
     pub(crate) group: GroupId,
@@ -69,18 +75,27 @@ pub(crate) struct Network {
     pub(crate) machine: Arc<dyn Machine>,
     /// The greatest index that some voter was told to be committed.
     pub(crate) told: Arc<AtomicU64>,
+    pub(crate) history: SharedHistory,
+    /// By voter. Heartbeats and entries take different connections.
+    pub(crate) confirmed: BTreeMap<u64, Confirmed>,
 }
 
 impl RaftNetworkFactory<Types> for Network {
     type Network = Connection;
 
     async fn new_client(&mut self, target: u64, _node: &openraft::EmptyNode) -> Connection {
+        // A voter that was taken out and in again begins with nothing.
+        let confirmed = Arc::clone(self.confirmed.entry(target).or_default());
+        *confirmed.lock() = None;
         Connection {
+            confirmed,
             group: self.group,
             target: NodeId(target),
             transport: Arc::clone(&self.transport),
             machine: Arc::clone(&self.machine),
             told: Arc::clone(&self.told),
+            history: Arc::clone(&self.history),
+            accepted: None,
         }
     }
 }
@@ -92,6 +107,10 @@ pub(crate) struct Connection {
     transport: Arc<dyn Transport>,
     machine: Arc<dyn Machine>,
     told: Arc<AtomicU64>,
+    history: SharedHistory,
+    /// The last epoch that the voter has accepted since the last failure.
+    accepted: Option<Epoch>,
+    confirmed: Confirmed,
 }
 
 impl From<TransportError> for RPCError<Types> {
@@ -162,6 +181,7 @@ impl Connection {
             vote: Some(wire::vote(&rpc.vote)),
             last: rpc.last_log_id.as_ref().map(wire::log_id),
             transfer: rpc.leadership_transfer,
+            history: Some(self.history.lock().clone()),
         };
         let reply: VoteReplyW = self.rpc(kind, &body, deadline).await?;
         let vote = wire::read_vote(reply.vote)?;
@@ -182,16 +202,35 @@ impl RaftNetworkV2<Types> for Connection {
         {
             self.machine.telling(committed);
         }
+        let (epoch, history) = {
+            let history = self.history.lock();
+            let epoch = history.epochs.last().copied();
+            (epoch, (self.accepted.take() != epoch).then(|| history.clone()))
+        };
         let body = AppendW {
             vote: Some(wire::vote(&rpc.vote)),
             prev: rpc.prev_log_id.as_ref().map(wire::log_id),
             entries: rpc.entries.iter().map(wire::entry).collect(),
             commit: rpc.leader_commit.as_ref().map(wire::log_id),
+            history,
         };
+        let confirmed =
+            self.confirmed.lock().filter(|(vote, _)| *vote == rpc.vote).map(|(_, index)| index);
+        let prev = rpc.prev_log_id.map(|id| id.index);
         let reply: AppendReplyW = self.rpc(wire::APPEND, &body, option.soft_ttl()).await?;
+        self.accepted = epoch;
         Ok(match reply.kind {
-            0 => AppendEntriesResponse::Success,
+            0 => {
+                let last = rpc.entries.last().map(|entry| entry.log_id.index).or(prev);
+                *self.confirmed.lock() = last.max(confirmed).map(|index| (rpc.vote, index));
+                AppendEntriesResponse::Success
+            }
             1 => AppendEntriesResponse::PartialSuccess(reply.log_id.map(wire::read_log_id)),
+            // openraft would stop at it. The voter hears from its peers that its store is an older copy.
+            2 if confirmed.is_some() && prev <= confirmed => {
+                let why = "it has forgotten entries that it had confirmed".to_owned();
+                return Err(TransportError::Unreachable(why).into());
+            }
             2 => AppendEntriesResponse::Conflict,
             _ => AppendEntriesResponse::HigherVote(wire::read_vote(reply.vote)?),
         })
@@ -271,6 +310,7 @@ fn parts(vote: &Vote, snapshot: &GroupSnapshot) -> impl Iterator<Item = Snapshot
         last: snapshot.meta.last_log_id.as_ref().map(wire::log_id),
         membership: Some(wire::stored_membership(&snapshot.meta.last_membership)),
         time: snapshot.snapshot.time(),
+        history: Some(snapshot.snapshot.history.clone()),
         ..SnapshotW::default()
     };
     let mut chunks = snapshot.snapshot.chunks().into_iter().peekable();
@@ -293,7 +333,7 @@ fn parts(vote: &Vote, snapshot: &GroupSnapshot) -> impl Iterator<Item = Snapshot
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{receive::Receiving, types::SnapshotMeta};
+    use crate::{History, receive::Receiving, types::SnapshotMeta};
 
     #[test]
     fn a_snapshot_survives_its_parts() {
@@ -310,7 +350,7 @@ mod tests {
                 .enumerate()
                 .map(|(n, size)| vec![u8::try_from(n).unwrap(); *size].into())
                 .collect();
-            let snapshot = SnapshotData::received(chunks.clone(), 77);
+            let snapshot = SnapshotData::received(chunks.clone(), 77, History::default());
             let snapshot = GroupSnapshot { meta: SnapshotMeta::default(), snapshot };
             let vote = Vote::new_committed(3, 1);
             let mut receiving = Receiving::default();

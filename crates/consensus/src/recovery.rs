@@ -137,6 +137,7 @@ pub async fn begin_at(
         last: Some(wire::log_id(&at)),
         membership: Some(wire::stored_membership(&StoredMembership::new(Some(at), alone))),
         time: time.max(read_applied(group, store)?.time),
+        history: None,
     };
     let place: LogIdW = wire::log_id(&at);
     let mut batch = Batch::default();

@@ -13,6 +13,7 @@ use prost::Message;
 use tidegate_store::NodeStore;
 
 use crate::{
+    history::{History, SharedHistory},
     machine::{Driver, SnapshotData},
     receive::{PartError, Receiving},
     types::{Entry, LogId, Types},
@@ -33,6 +34,8 @@ pub(crate) enum ServeError {
     Part(#[from] PartError),
     #[error("entry {got} does not follow the one before it")]
     Gap { got: u64 },
+    #[error("this voter has committed another entry at {0}")]
+    Fork(u64),
     #[error("the disk is nearly full")]
     DiskFull,
     #[error("the group does not answer: {0}")]
@@ -65,12 +68,13 @@ fn check_order(prev: Option<&LogId>, entries: &[Entry]) -> Result<(), ServeError
 pub(crate) struct Server {
     raft: Raft<Types, Driver>,
     store: NodeStore,
+    history: SharedHistory,
     receiving: Mutex<Receiving>,
 }
 
 impl Server {
-    pub(crate) fn new(raft: Raft<Types, Driver>, store: NodeStore) -> Self {
-        Self { raft, store, receiving: Mutex::default() }
+    pub(crate) fn new(raft: Raft<Types, Driver>, store: NodeStore, history: SharedHistory) -> Self {
+        Self { raft, store, history, receiving: Mutex::default() }
     }
 
     pub(crate) async fn handle(&self, kind: u32, body: Bytes) -> Result<Bytes, ServeError> {
@@ -88,6 +92,23 @@ impl Server {
         }
     }
 
+    /// Refuses a voter that has committed another log. openraft takes all committed entries for equal.
+    fn check_history(&self, theirs: Option<&History>) -> Result<(), ServeError> {
+        let fork = theirs.and_then(|theirs| self.history.lock().fork(theirs));
+        fork.map_or(Ok(()), |index| Err(ServeError::Fork(index)))
+    }
+
+    /// Refuses the leader of `term` where it is about to commit another log.
+    fn check_ids<'a>(
+        &self,
+        term: u64,
+        mut ids: impl Iterator<Item = &'a LogId>,
+    ) -> Result<(), ServeError> {
+        let history = self.history.lock();
+        let other = ids.find(|id| history.contradicts(term, id));
+        other.map_or(Ok(()), |id| Err(ServeError::Fork(id.index)))
+    }
+
     async fn append(&self, w: AppendW) -> Result<Bytes, ServeError> {
         // Refused here, a full disk costs a retry. Met by the log itself it would stop the group.
         if !w.entries.is_empty() && self.store.engine().is_nearly_full() {
@@ -96,6 +117,9 @@ impl Server {
         let prev_log_id = w.prev.map(wire::read_log_id);
         let entries = w.entries.into_iter().map(wire::read_entry).collect::<Result<Vec<_>, _>>()?;
         check_order(prev_log_id.as_ref(), &entries)?;
+        self.check_history(w.history.as_ref())?;
+        let ids = prev_log_id.iter().chain(entries.iter().map(|entry| &entry.log_id));
+        self.check_ids(w.vote.map_or(0, |vote| vote.term), ids)?;
         let request = AppendEntriesRequest {
             vote: wire::read_vote(w.vote)?,
             prev_log_id,
@@ -116,6 +140,7 @@ impl Server {
     }
 
     async fn vote(&self, kind: u32, w: VoteRequestW) -> Result<Bytes, ServeError> {
+        self.check_history(w.history.as_ref())?;
         let mut request = VoteRequest::new(wire::read_vote(w.vote)?, w.last.map(wire::read_log_id));
         request.leadership_transfer = w.transfer;
         let reply = match kind {
@@ -133,11 +158,14 @@ impl Server {
 
     async fn snapshot(&self, w: SnapshotW) -> Result<Bytes, ServeError> {
         let (vote, meta, time) = (wire::read_vote(w.vote)?, w.meta()?, w.time);
+        self.check_history(w.history.as_ref())?;
+        let history = w.history.clone().unwrap_or_default();
         let whole = self.receiving.lock().part(w)?;
         let answered = match whole {
             None => vote,
             Some(chunks) => {
-                let snapshot = Snapshot { meta, snapshot: SnapshotData::received(chunks, time) };
+                let snapshot =
+                    Snapshot { meta, snapshot: SnapshotData::received(chunks, time, history) };
                 self.raft.install_full_snapshot(vote, snapshot).await.map_err(stopped)?.vote
             }
         };

@@ -7,6 +7,7 @@ use openraft::{EmptyNode, EntryPayload};
 use prost::Message;
 use tidegate_replica::GroupId;
 
+use crate::history::History;
 use crate::types::{
     Entry, LeaderId, LogId, Membership, Payload, SnapshotMeta, StoredMembership, Vote,
 };
@@ -99,6 +100,9 @@ pub(crate) struct AppendW {
     pub(crate) entries: Vec<EntryW>,
     #[prost(message, optional, tag = "4")]
     pub(crate) commit: Option<LogIdW>,
+    /// The leader's history, until the follower has accepted its last epoch.
+    #[prost(message, optional, tag = "5")]
+    pub(crate) history: Option<History>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -120,6 +124,9 @@ pub(crate) struct VoteRequestW {
     pub(crate) last: Option<LogIdW>,
     #[prost(bool, tag = "3")]
     pub(crate) transfer: bool,
+    /// The candidate's history.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) history: Option<History>,
 }
 
 #[derive(Clone, PartialEq, Message)]
@@ -150,6 +157,9 @@ pub(crate) struct SnapshotW {
     /// The time of the last entry, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "7")]
     pub(crate) time: u64,
+    /// The history of the log that made the state.
+    #[prost(message, optional, tag = "8")]
+    pub(crate) history: Option<History>,
 }
 
 /// A leader steps down for another voter.
@@ -190,6 +200,9 @@ pub(crate) struct AppliedW {
     pub(crate) membership: Option<MembershipW>,
     #[prost(uint64, tag = "3")]
     pub(crate) time: u64,
+    /// An older build drops it, so that it never lacks an epoch.
+    #[prost(message, optional, tag = "4")]
+    pub(crate) history: Option<History>,
 }
 
 pub(crate) fn log_id(id: &LogId) -> LogIdW {

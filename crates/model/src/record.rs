@@ -242,6 +242,12 @@ pub struct Cluster {
     /// The id of the cluster that the organization was made with: policies name it. Empty: this one's own.
     #[prost(string, tag = "191")]
     pub organization: String,
+    /// The id of the cluster whose backup this one was restored from. Empty: it was founded.
+    #[prost(string, tag = "192")]
+    pub restored_from: String,
+    /// The time of that backup, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "193")]
+    pub backup_taken: u64,
 }
 
 /// A clock that was set: where it stands, or how far it is from the nodes' own clocks.

@@ -36,9 +36,11 @@ use tonic::Status;
 
 use crate::{
     core::Core,
+    dial::OTHER_KEY,
     gossip::oldest,
     marks::{self, Found},
     node::StartError,
+    peers::CallError,
     recovery::phase,
 };
 
@@ -48,6 +50,8 @@ const NAME: &str = "admission";
 const ASK_EVERY: Duration = Duration::from_millis(100);
 /// How long one answer may take: a leader changes the group's membership for it.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
+/// A node that starts waits this long for its peers.
+const START_MAX: Duration = Duration::from_secs(1);
 /// A view of that age lacks nothing that a copy would have lacked.
 const FRESH: Duration = Duration::from_secs(5);
 /// A wait is reported this often.
@@ -79,7 +83,7 @@ pub(crate) struct Admission {
     /// The store counts on from what others remember of it once it has all that it lacks.
     #[prost(bool, tag = "3")]
     pub(crate) behind: bool,
-    /// It was put back from an older copy, and nothing is decided from it until then.
+    /// It took the place of a store that had more, and nothing is decided from it until then.
     #[prost(bool, tag = "4")]
     pub(crate) copied: bool,
 }
@@ -225,11 +229,30 @@ enum NotYet {
     Store(#[from] StoreError),
 }
 
+/// Refuses a cluster key that the cluster refuses. One peer that takes the key is enough, so that a
+/// taken peer keeps no node from starting.
+async fn check_key(core: &Core) -> Result<(), StartError> {
+    let peers = core.peers.known();
+    let asked = peers.iter().map(|peer| {
+        let request = IntroduceRequest { node: core.me.0, ..IntroduceRequest::default() };
+        core.peers.call(*peer, START_MAX, |mut c| async move { c.introduce(request).await })
+    });
+    let answers = join_all(asked).await;
+    let refuses =
+        |a: &Result<_, _>| matches!(a, Err(CallError::Status(s)) if s.message() == OTHER_KEY);
+    if answers.iter().any(refuses) && !answers.iter().flatten().any(|answer| answer.knows) {
+        let (path, why) =
+            (core.config.cluster_key.clone(), "the other nodes have another one".to_owned());
+        return Err(StartError::ClusterKey { path, why });
+    }
+    Ok(())
+}
+
 /// Asks at the start of a node if its store is the newest, and if its number is its own.
 pub(crate) async fn look(core: &Core) -> Result<(), StartError> {
     // A new store asks once it knows the directory.
-    if core.admissions.is_new() {
-        return Ok(());
+    if core.views.load().directory.cluster().is_none() {
+        return check_key(core).await;
     }
     match marks::compare(core).await {
         Found::Runs => Err(StartError::Runs(core.me)),
@@ -321,7 +344,8 @@ async fn learn(core: &Core) -> Result<(), NotYet> {
     let confirmed = confirmed.map_err(|_| NotYet::Unconfirmed)?;
     let view = core.views.covering(&confirmed, ANSWER_MAX).await.ok_or(NotYet::Unconfirmed)?;
     // Else the groups would take out the node that has the number by right.
-    if marks::compare(core).await == Found::Runs {
+    let found = marks::compare(core).await;
+    if found == Found::Runs {
         return Err(NotYet::Runs);
     }
     let votes = view.directory.placements().filter(|p| p.speakers().any(|n| n == core.me.0));
@@ -337,7 +361,8 @@ async fn learn(core: &Core) -> Result<(), NotYet> {
             "this node votes in the cluster, and its store is new: it was replaced, or lost"
         );
     }
-    let copied = core.admissions.row.read().copied;
+    // Clients know a node that had a store before: it must not answer them from half a state.
+    let copied = core.admissions.row.read().copied || found == Found::Older;
     core.admissions.write(Admission { new: false, older, behind: true, copied }).await?;
     core.look_again.notify_one();
     Ok(())

@@ -17,7 +17,7 @@ use tidegate_proto::peer::v1::{
     ForwardRequest, GroupPosition, ReadIndexRequest, forward_response::Result as Forwarded,
 };
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, RegionName};
-use tidegate_service::{Reason, ServiceError, Token, View};
+use tidegate_service::{Reason, STORE_LACKS, ServiceError, Token, View};
 use tidegate_store::{Engine, NodeStore};
 use tonic::Code;
 
@@ -29,6 +29,7 @@ use crate::{
     config::NodeConfig,
     divergence::Fences,
     federation::Issuers,
+    forks::{self, Forks},
     gate::{Gate, Model},
     gossip::Gossip,
     link::LinkModel,
@@ -46,8 +47,6 @@ use crate::{
     vouching::Vouching,
 };
 
-/// What a node answers of itself while nothing may be decided from its store.
-pub const STORE_LACKS: &str = "has a new store, or an older copy, and hears first what that lacks";
 /// Pause before a leader is looked for again.
 pub(crate) const LEADER_RETRY: Duration = Duration::from_millis(40);
 /// Pause before a group is asked again that an account is moved away from.
@@ -110,6 +109,8 @@ pub(crate) struct Core {
     pub(crate) admissions: Admissions,
     /// How far stores are.
     pub(crate) marks: Marks,
+    /// The histories that voters have signed.
+    pub(crate) forks: Arc<Forks>,
     /// The public half of the recovery key, where the settings name it.
     pub(crate) recovery_key: Option<[u8; PUBLIC_KEY_BYTES]>,
     /// Accounts whose state differs here.
@@ -280,6 +281,7 @@ impl Core {
         envelope: &Envelope,
         patience: Duration,
     ) -> Result<(u64, ReplyBox), ServiceError> {
+        forks::check(self, group)?;
         let system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
         if !system && self.group(group).is_none() && carrying::want(group) {
             return Err(carrying::elsewhere());
@@ -432,6 +434,7 @@ impl Core {
         patience: Duration,
     ) -> Result<(u64, Bytes), Tried> {
         let Some(handle) = self.group(group) else { return Err(Tried::Elsewhere(None)) };
+        forks::check(self, group).map_err(Tried::Refused)?;
         region::check_proposal(self, &envelope).map_err(Tried::Refused)?;
         let refuse =
             |reason, message: String| Err(Tried::Refused(ServiceError::new(reason, message)));
@@ -457,7 +460,9 @@ impl Core {
 
     /// Positions of those of the groups that this node leads, confirmed by a quorum after the call began.
     pub(crate) async fn read_index_here(&self, groups: Vec<GroupId>) -> Vec<(Origin, u64)> {
-        let handles: Vec<Group> = groups.iter().filter_map(|g| self.group(*g)).collect();
+        // A peer may name a group a million times.
+        let mut handles: Vec<Group> = self.groups.read().values().cloned().collect();
+        handles.retain(|g| groups.contains(&g.id()) && forks::check(self, g.id()).is_ok());
         let reads = handles.iter().map(|handle| async move {
             match handle.read_index().await {
                 Ok(index) => Some((self.origin(handle.id()), index)),
@@ -475,6 +480,7 @@ impl Core {
         group: GroupId,
         patience: Duration,
     ) -> Result<Clock, ServiceError> {
+        forks::check(self, group)?;
         let end = self.platform.monotonic() + patience;
         loop {
             for node in self.candidates(group) {

@@ -89,6 +89,26 @@ pub(crate) async fn before_stop(core: &Core) {
     }
 }
 
+/// Waits until other voters lead all groups of a drained node.
+pub(crate) async fn handed_over(core: &Core, node: NodeId) -> Result<(), ServiceError> {
+    let (view, patience) = (core.views.load(), core.patience());
+    let groups = view.directory.placements().filter(|p| p.voters.contains(&node.0));
+    let waits = groups.map(|placement| async move {
+        let group = GroupId(placement.group);
+        // The node that answers a read leads.
+        while core.read_index(group, STEP_MAX).await.is_err()
+            || core.leaders.read().get(&group) == Some(&node)
+        {
+            tokio::time::sleep(HAND_OVER_LOOK).await;
+        }
+    });
+    tokio::time::timeout(patience, join_all(waits)).await.map(drop).map_err(|_| {
+        let message =
+            format!("{node} is drained, and has not handed over all its groups yet: ask again");
+        ServiceError::new(Reason::NotReady, message)
+    })
+}
+
 fn speaks(view: &View, node: u64) -> bool {
     view.directory.placements().any(|p| p.speakers().any(|n| n == node))
 }

@@ -38,10 +38,33 @@ pub(crate) struct Dialer {
     pub(crate) platform: Arc<dyn Platform>,
     pub(crate) tls: Option<NodeTls>,
     pub(crate) views: Arc<Views>,
+    /// The check value of the cluster key.
+    pub(crate) key_check: [u8; 8],
 }
 
 /// Stands before the id of the caller's cluster in the user agent of calls between nodes.
 const AGENT: &str = "tidegate-cluster/";
+
+/// Stands before the check value of the caller's cluster key.
+const KEY: &str = "key/";
+/// A node that knows its cluster refuses a caller with another cluster key by this sentence.
+pub(crate) const OTHER_KEY: &str = "the cluster has another cluster key";
+
+/// Refuses a caller with another cluster key. Older builds name none.
+pub(crate) fn check_key(core: &Core, metadata: &MetadataMap) -> Result<(), Status> {
+    let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
+    let theirs = agent.and_then(|agent| agent.split(' ').find_map(|word| word.strip_prefix(KEY)));
+    if theirs.is_none_or(|theirs| theirs == hex::encode(core.cluster_key.check_value())) {
+        return Ok(());
+    }
+    // Before there is a cluster, neither key is the right one.
+    let knows = core.views.load().directory.cluster().is_some();
+    Err(Status::failed_precondition(if knows {
+        OTHER_KEY
+    } else {
+        "the two nodes have different cluster keys"
+    }))
+}
 
 /// The cluster that a caller says he is of. A node that is new knows none yet.
 #[derive(Clone, Debug)]
@@ -111,7 +134,8 @@ impl Dialer {
                 as BoxFuture<io::Result<TokioIo<BoxedIo>>>
         });
         let id = Core::cluster_id(&self.views.load());
-        let endpoint = Endpoint::from_static("http://peer").user_agent(format!("{AGENT}{id}"))?;
+        let endpoint = Endpoint::from_static("http://peer")
+            .user_agent(format!("{AGENT}{id} {KEY}{}", hex::encode(self.key_check)))?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_MAX)
             .http2_keep_alive_interval(KEEP_ALIVE)
@@ -127,7 +151,7 @@ impl Dialer {
 /// Who is at the other end of a connection.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerIdentity {
-    /// The node that its certificate named. `None` for clients, and where the platform has no TLS: then the hello is believed.
+    /// The node that its certificate named. `None` for clients.
     pub(crate) node: Option<NodeId>,
     /// Where it comes from.
     pub(crate) address: IpAddr,
@@ -230,7 +254,9 @@ pub(crate) enum Greeting {
     Clients(NodeTls),
     /// The same towards clients of AWS, who may speak HTTP/1.1.
     Aws(NodeTls),
-    /// Plain bytes, in the simulator.
+    /// Plain bytes from peers, in the simulator: the platform knows who they are.
+    KnownPeers(Arc<dyn Platform>),
+    /// Plain bytes from clients, in the simulator.
     Plain,
 }
 
@@ -255,6 +281,7 @@ impl Greeting {
             }
             Self::Clients(tls) => (Box::new(tls.clients.accept(io).await?) as BoxedIo, None),
             Self::Aws(tls) => (Box::new(tls.aws.accept(io).await?) as BoxedIo, None),
+            Self::KnownPeers(platform) => (io, platform.node_at(address)),
             Self::Plain => (io, None),
         };
         Ok(Accepted { io, identity: PeerIdentity { node, address, place: Some(place) } })

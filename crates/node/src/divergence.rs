@@ -22,7 +22,7 @@ use tidegate_replica::{Clock, GroupId, NodeId, Origin, SetHash};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tokio::sync::Notify;
 
-use crate::{core::Core, gossip::Input, machine::generations, peers::CallError};
+use crate::{core::Core, forks, gossip::Input, machine::generations, marks, peers::CallError};
 
 /// Stands behind the group in the name of its row.
 const NAME: &[u8] = b"fenced";
@@ -243,6 +243,11 @@ struct Watched {
 
 /// Compares once; fences, mends or opens what differs. `true`: nothing differs.
 async fn look(core: &Core, group: GroupId, of: &mut Watched) -> Result<bool, NotCompared> {
+    // The voters may be the ones that have lost writes: then this copy must stay.
+    marks::ask_for_histories(core).await;
+    if forks::check(core, group).is_err() {
+        return Ok(true);
+    }
     let votes = core.group(group).is_some();
     // Among voters whoever leads is right; it is known once it was asked.
     let _position = core.read_index(group, CALL_MAX).await.ok();

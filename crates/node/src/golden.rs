@@ -8,6 +8,7 @@ use tidegate_proto::peer::v1 as peer;
 use crate::{
     admission::{Admission, Waiting},
     backup,
+    forks::Witnessed,
     marks::Remembered,
     recovery::Row,
     vouching::proof::{BatchProof, OwnProof},
@@ -22,6 +23,7 @@ fn golden_rows_and_proofs_are_read_and_written_unchanged() {
         Form::message::<Admission>(),
         Form::message::<Waiting>(),
         Form::message::<Remembered>(),
+        Form::message::<Witnessed>(),
         Form::message::<backup::Frame>(),
         Form::message::<backup::Head>(),
         Form::message::<backup::Chunk>(),
@@ -51,6 +53,7 @@ fn golden_messages_of_peers_are_read_and_written_unchanged() {
         Form::message::<peer::IntroduceRequest>(),
         Form::message::<peer::IntroduceResponse>(),
         Form::message::<peer::StoreMark>(),
+        Form::message::<peer::SignedHistory>(),
         Form::message::<peer::RememberRequest>(),
         Form::message::<peer::RememberResponse>(),
         Form::message::<peer::ForwardResponse>(),

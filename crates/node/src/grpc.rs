@@ -47,7 +47,7 @@ use tonic::{
 use crate::{
     certificates::Seldom,
     core::Core,
-    dial::{Accepted, PeerIdentity, cluster_of},
+    dial::{Accepted, PeerIdentity, check_key, cluster_of},
     peers::PEER_MESSAGE_MAX,
 };
 
@@ -67,12 +67,16 @@ fn of_this_cluster(
 ) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync {
     let seldom = Arc::new(Seldom::default());
     move |request| {
-        let Err(refusal) = cluster_of(request.metadata()).check(&core) else { return Ok(request) };
+        let checked = cluster_of(request.metadata())
+            .check(&core)
+            .and_then(|()| check_key(&core, request.metadata()));
+        let Err(refusal) = checked else { return Ok(request) };
         if seldom.is_due() {
             let peer = request.extensions().get::<PeerIdentity>().map(|peer| peer.address);
             tracing::warn!(
                 ?peer,
-                "a node of another cluster calls this one, with a certificate of this one's authority: its settings name wrong addresses"
+                why = refusal.message(),
+                "a node of another cluster calls this one, with a certificate of this one's authority: its settings name wrong addresses, or a wrong cluster key"
             );
         }
         Err(refusal)

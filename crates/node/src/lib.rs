@@ -17,6 +17,7 @@ mod departure;
 mod dial;
 mod divergence;
 mod federation;
+mod forks;
 mod founding;
 pub mod gate;
 #[cfg(test)]
@@ -52,7 +53,6 @@ mod voters;
 mod vouching;
 mod warden;
 
-pub use self::core::STORE_LACKS;
 pub use node::{Node, StartError};
 pub use planting::{Planted, PlantedKey};
 pub use tls::{TlsError, node_name};

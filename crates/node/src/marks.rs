@@ -20,11 +20,12 @@ use std::{
 use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
-use tidegate_proto::peer::v1::{RememberRequest, RememberResponse, StoreMark};
+use tidegate_proto::peer::v1::{RememberRequest, RememberResponse, SignedHistory, StoreMark};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
     core::{Core, Standing},
+    forks,
     platform::Platform,
 };
 
@@ -42,8 +43,11 @@ const END_MAX: Duration = Duration::from_millis(300);
 const RECENT_MAX: u64 = 5_000;
 /// Within this time a node that runs tells its mark again.
 const AGAIN_WITHIN: Duration = Duration::from_millis(1_500);
+/// A store that was admitted anew counts on so far behind its old marks that it also passes those
+/// which only an absent node remembers.
+const ADMISSION_STEP: u64 = 1 << 32;
 /// Nodes that are remembered: the row has at most some 64 KiB.
-const NODES_MAX: usize = 512;
+const NODES_MAX: usize = 448;
 
 /// The marks as the store keeps them.
 #[derive(Clone, PartialEq, Message)]
@@ -61,6 +65,12 @@ fn order(mark: &StoreMark) -> (u64, u64) {
     (mark.count, mark.time)
 }
 
+/// True if the store of `mark` has never written `known`. Its count alone does not tell: a copy
+/// that runs for long enough counts past the original.
+fn has_forgotten(mark: &StoreMark, known: &StoreMark) -> bool {
+    known.run != mark.run && known.count > mark.began
+}
+
 /// The marks of this node and of the others.
 #[derive(Debug)]
 pub(crate) struct Marks {
@@ -68,6 +78,10 @@ pub(crate) struct Marks {
     /// Names this run.
     run: u64,
     count: AtomicU64,
+    /// The count that this run began with.
+    began: AtomicU64,
+    /// The monotonic time at which each node last told a mark.
+    heard: Mutex<BTreeMap<u64, Duration>>,
     others: Mutex<BTreeMap<u64, StoreMark>>,
 }
 
@@ -83,6 +97,8 @@ impl Marks {
             store: store.clone(),
             run: u64::from_le_bytes(run),
             count: AtomicU64::new(count),
+            began: AtomicU64::new(count),
+            heard: Mutex::default(),
             others: Mutex::new(others.into_iter().map(|mark| (mark.node, mark)).collect()),
         })
     }
@@ -92,13 +108,17 @@ impl Marks {
     }
 
     /// Makes a count durable, together with what is remembered of nodes that are still `known`.
-    async fn write(&self, count: u64, known: impl Fn(u64) -> bool) -> Result<(), StoreError> {
+    async fn write(
+        &self,
+        mut batch: Batch,
+        count: u64,
+        known: impl Fn(u64) -> bool,
+    ) -> Result<(), StoreError> {
         let others: Vec<StoreMark> = {
             let mut others = self.others.lock();
             others.retain(|node, _| known(*node));
             others.values().cloned().collect()
         };
-        let mut batch = Batch::default();
         batch.put(Tree::Store, NAME, Remembered { count, others }.encode_to_vec());
         self.store.committer().commit(&batch).await?;
         self.count.fetch_max(count, Ordering::AcqRel);
@@ -106,30 +126,76 @@ impl Marks {
     }
 }
 
-/// Answers a node, and remembers its mark.
+/// Answers a node, and remembers its mark and its histories.
 pub(crate) fn answer(core: &Core, request: RememberRequest) -> RememberResponse {
     let said = request.mark.filter(|m| m.node == request.node && core.vouching.has_signed(m));
-    let mut others = core.marks.others.lock();
-    if let Some(mark) = said {
-        let known = others.get(&mark.node);
-        let has_room = known.is_some() || others.len() < NODES_MAX;
-        if has_room && known.is_none_or(|known| order(known) < order(&mark)) {
-            others.insert(mark.node, mark);
-        }
+    let now = core.platform.monotonic();
+    let (mut others, mut heard) = (core.marks.others.lock(), core.marks.heard.lock());
+    let known = others.get(&request.node).cloned();
+    // Of two nodes with one number the connected one stays: a drill must not stop production.
+    let runs = heard.get(&request.node).is_some_and(|at| now.saturating_sub(*at) < AGAIN_WITHIN);
+    let is_twin =
+        |mark: &StoreMark| runs && known.as_ref().is_some_and(|k| k.run != mark.run && !k.ends);
+    let said = said.filter(|mark| !is_twin(mark));
+    let follows = |mark: &&StoreMark| match &known {
+        Some(known) => order(known) < order(mark) && !has_forgotten(mark, known),
+        None => others.len() < NODES_MAX,
+    };
+    let next = said.as_ref().filter(follows);
+    if let Some(mark) = next {
+        others.insert(mark.node, mark.clone());
+        heard.insert(mark.node, now);
+        heard.retain(|node, _| others.contains_key(node));
     }
-    RememberResponse { newest: others.get(&request.node).cloned() }
+    drop((others, heard));
+    if next.is_none() {
+        forks::testify(core);
+    }
+    if said.is_some() {
+        forks::hear(core, &request.histories);
+    }
+    RememberResponse { newest: known, histories: forks::evidence(core, next.is_none()) }
 }
 
-/// Asks all others for the newest mark of this node, and tells them `mark`.
-async fn newest(core: &Core, mark: Option<StoreMark>, within: Duration) -> Option<StoreMark> {
+/// The answers of all other nodes.
+struct Answers {
+    /// The newest mark of an earlier run of this node, or of another node under its number.
+    newest: Option<StoreMark>,
+    histories: Vec<Vec<SignedHistory>>,
+}
+
+impl Answers {
+    fn hear(&self, core: &Core) {
+        for histories in &self.histories {
+            forks::hear(core, histories);
+        }
+    }
+}
+
+/// Asks all others what they remember. With a `mark` it also tells them this node's histories.
+async fn ask(core: &Core, mark: Option<StoreMark>, within: Duration) -> Answers {
+    let mut histories = Vec::new();
+    if mark.is_some() {
+        histories = forks::testify(core);
+        histories.extend(forks::evidence(core, false));
+    }
+    let request = RememberRequest { node: core.me.0, mark, histories };
     let peers = core.peers.known();
     let asked = peers.iter().map(|peer| {
-        let request = RememberRequest { node: core.me.0, mark: mark.clone() };
+        let request = request.clone();
         core.peers.call(*peer, within, |mut c| async move { c.remember(request).await })
     });
-    let answers = join_all(asked).await.into_iter().filter_map(|answer| answer.ok()?.newest);
-    let own = answers.filter(|m| m.node == core.me.0 && core.vouching.has_signed(m));
-    own.max_by_key(order)
+    let answers = join_all(asked).await.into_iter().flatten();
+    let (marks, histories): (Vec<_>, Vec<_>) = answers.map(|a| (a.newest, a.histories)).unzip();
+    let is_own = |m: &StoreMark| {
+        m.node == core.me.0 && m.run != core.marks.run && core.vouching.has_signed(m)
+    };
+    Answers { newest: marks.into_iter().flatten().filter(is_own).max_by_key(order), histories }
+}
+
+/// Compares the histories that this node knows with those of all others, now.
+pub(crate) async fn ask_for_histories(core: &Core) {
+    ask(core, None, ANSWER_MAX).await.hear(core);
 }
 
 /// The answer to a node that asks about its own store.
@@ -146,37 +212,44 @@ pub(crate) enum Found {
 /// Waits for a later mark of the same run.
 async fn again(core: &Core, last: &StoreMark) -> Option<StoreMark> {
     tokio::time::sleep(AGAIN_WITHIN).await;
-    let newest = newest(core, None, ANSWER_MAX).await?;
+    let newest = ask(core, None, ANSWER_MAX).await.newest?;
     (newest.run == last.run && newest.time > last.time).then_some(newest)
 }
 
-/// Asks the others how far this node's store was.
+/// Asks the others how far this node's store was, and which histories they know.
 pub(crate) async fn compare(core: &Core) -> Found {
-    let Some(first) = newest(core, None, ANSWER_MAX).await else { return Found::Newest };
-    if !first.ends
-        && core.platform.wall().0.abs_diff(first.time) < RECENT_MAX
-        && let Some(second) = again(core, &first).await
+    let answers = ask(core, None, ANSWER_MAX).await;
+    if let Some(first) = answers.newest.as_ref().filter(|first| !first.ends)
+        && core.platform.real_wall().0.abs_diff(first.time) < RECENT_MAX
+        && let Some(second) = again(core, first).await
         // A mark of this store's last run may have been on its way when that was cut short.
         && again(core, &second).await.is_some()
     {
         return Found::Runs;
     }
-    if first.count > core.marks.count() { Found::Older } else { Found::Newest }
+    forks::testify(core);
+    answers.hear(core);
+    let is_older = answers.newest.is_some_and(|newest| newest.count > core.marks.count());
+    if is_older && !forks::holds_a_branch(core) { Found::Older } else { Found::Newest }
 }
 
 /// Lets the store count on from what the others remember: nothing of what was forgotten counts any more.
 pub(crate) async fn go_on(core: &Core) -> Result<(), StoreError> {
-    let newest = newest(core, None, ANSWER_MAX).await;
+    let newest = ask(core, None, ANSWER_MAX).await.newest;
     let count = core.marks.count().max(newest.map_or(0, |mark| mark.count));
-    core.marks.write(count, |_| true).await
+    let count = count.saturating_add(ADMISSION_STEP);
+    core.marks.write(Batch::default(), count, |_| true).await?;
+    core.marks.began.fetch_max(count, Ordering::AcqRel);
+    Ok(())
 }
 
 fn mark(core: &Core, ends: bool) -> Option<StoreMark> {
-    core.vouching.sign_mark(StoreMark {
+    core.vouching.sign_mark(&StoreMark {
         node: core.me.0,
         count: core.marks.count(),
         run: core.marks.run,
-        time: core.platform.wall().0,
+        time: core.platform.real_wall().0,
+        began: core.marks.began.load(Ordering::Acquire),
         ends,
         ..StoreMark::default()
     })
@@ -185,9 +258,16 @@ fn mark(core: &Core, ends: bool) -> Option<StoreMark> {
 /// Tells the mark to all others. One of them may know a later one.
 async fn tell(core: Arc<Core>) {
     let Some(mark) = mark(&core, false) else { return };
-    let told = mark.count;
-    let later = newest(&core, Some(mark), ANSWER_MAX).await;
-    if later.is_none_or(|later| later.count <= told.max(core.marks.count())) {
+    let answers = ask(&core, Some(mark.clone()), ANSWER_MAX).await;
+    answers.hear(&core);
+    forks::test_leaders(&core).await;
+    let began = core.marks.began.load(Ordering::Acquire);
+    if answers.newest.is_none_or(|known| !has_forgotten(&StoreMark { began, ..mark }, &known)) {
+        return;
+    }
+    if forks::holds_a_branch(&core) {
+        // The operator may choose this store's history.
+        let _tried_again_with_the_next_mark = go_on(&core).await;
         return;
     }
     tracing::error!("this node's store is an older copy, and nobody could say so when it started");
@@ -209,11 +289,13 @@ pub(crate) async fn run(core: Arc<Core>) {
         let now = core.platform.monotonic();
         let is_due = |last: Option<Duration>| last.is_none_or(|at| now.saturating_sub(at) >= EVERY);
         let commits = committer.commits();
-        let counts = commits != seen && is_due(counted);
+        let counts = (commits != seen || core.forks.is_unsaved()) && is_due(counted);
         if counts {
             let view = core.views.load();
             let known = |node: u64| view.directory.node(node).is_some();
-            if core.marks.write(core.marks.count().saturating_add(1), known).await.is_err() {
+            let mut batch = Batch::default();
+            core.forks.save(&mut batch);
+            if core.marks.write(batch, core.marks.count().saturating_add(1), known).await.is_err() {
                 // The node ends for it, or the disk is full.
                 continue;
             }
@@ -231,6 +313,6 @@ pub(crate) async fn run(core: Arc<Core>) {
 /// Tells the others that this run ends, so that the next one need not ask if it goes on.
 pub(crate) async fn end(core: &Core) {
     if let Some(mark) = mark(core, true) {
-        let _newest = newest(core, Some(mark), END_MAX).await;
+        ask(core, Some(mark), END_MAX).await;
     }
 }

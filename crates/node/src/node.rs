@@ -1,9 +1,10 @@
 //! One node: opens its store, starts its parts, founds or joins its cluster, and stops in order.
 
+mod opening;
 mod start_error;
 
 use std::{
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeMap, VecDeque},
     fs,
     path::Path,
     sync::Arc,
@@ -13,11 +14,11 @@ use std::{
 use parking_lot::{Mutex, RwLock};
 use tidegate_authn::{ClusterKey, PUBLIC_KEY_BYTES, recovery_public_key};
 use tidegate_consensus::Group;
-use tidegate_model::region::{RegionState, check_writer};
+use tidegate_model::region::check_writer;
 use tidegate_policy::catalogue;
 use tidegate_replica::{Clock, GroupId, NodeId, RegionName, Replica, ReplicaConfig};
-use tidegate_service::{ServiceError, Token, View};
-use tidegate_store::{Batch, Committer, Engine, NodeStore, SledEngine, StoreError, Tree};
+use tidegate_service::{ServiceError, Token};
+use tidegate_store::{Committer, NodeStore, StoreError};
 use tokio::{sync::watch, task::JoinHandle};
 
 use crate::{
@@ -32,12 +33,12 @@ use crate::{
     dial::{Dialer, Greeting, incoming},
     divergence::{self, Fences},
     federation::Issuers,
+    forks::Forks,
     founding,
     gate::Gate,
     gossip::{Confirm, Driver, Gossip},
     grpc,
     link::LinkModel,
-    machine::{AnyState, Digests},
     marks::{self, Marks},
     moves,
     operations::Moment,
@@ -59,6 +60,7 @@ use crate::{
     warden::{self, Warden},
 };
 
+use opening::{claim, load, open_store};
 pub use start_error::StartError;
 
 /// An account has at most this part of the calls that may be under way.
@@ -67,8 +69,6 @@ const CALLS_PART: usize = 4;
 const OPEN_CALLS_MAX: usize = 1_024;
 /// How long a node that stops waits for calls that were begun. Streams have no end of their own.
 const FINISH_MAX: Duration = Duration::from_secs(3);
-/// The name of the cluster key's check value in the store.
-const KEY_CHECK: &str = "cluster-key";
 
 /// A running node.
 #[derive(Debug)]
@@ -104,16 +104,6 @@ async fn bind(
     }
 }
 
-fn open_store(config: &NodeConfig, platform: &dyn Platform) -> Result<NodeStore, StoreError> {
-    if let Some(engine) = platform.engine() {
-        let committer = Committer::inline(Arc::clone(&engine));
-        return NodeStore::open(engine, committer);
-    }
-    let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, config.store.options())?);
-    let committer = Committer::threaded(Arc::clone(&engine))?;
-    NodeStore::open(engine, committer)
-}
-
 /// How the gossip's driver asks the groups that this node leads how far they are.
 fn confirm(core: &Arc<Core>) -> Confirm {
     let core = Arc::downgrade(core);
@@ -137,7 +127,9 @@ async fn listen(
 ) -> Result<[Vec<JoinHandle<()>>; 2], StartError> {
     let at = &core.config.listen;
     let connections_max = core.config.limits.connections_max;
-    let peer_greeting = tls.clone().map_or(Greeting::Plain, Greeting::Peers);
+    let peer_greeting = tls
+        .clone()
+        .map_or_else(|| Greeting::KnownPeers(Arc::clone(&core.platform)), Greeting::Peers);
     let aws_greeting = tls.clone().map_or(Greeting::Plain, Greeting::Aws);
     let client_greeting = tls.map_or(Greeting::Plain, Greeting::Clients);
     let listener = bind(&core.platform, &at.peer).await?;
@@ -156,59 +148,12 @@ async fn listen(
     }
     if !at.metrics.is_empty() {
         let listener = bind(&core.platform, &at.metrics).await?;
-        let views = Arc::clone(&core.views);
-        let ready = Arc::new(move || views.load().directory.cluster().is_some());
+        let asked = Arc::downgrade(core);
+        let ready =
+            Arc::new(move || asked.upgrade().is_some_and(|core| core.check_standing().is_ok()));
         tasks.push(tokio::spawn(server::serve(listener, Arc::clone(&core.metrics), ready)));
     }
     Ok([tasks, doors])
-}
-
-/// Forgets origins of which there are records beyond the clock: a catch-up that was too large for one step was broken off, and what it
-/// has overwritten is gone. Such an origin is taken anew from its beginning; until then its accounts are not known here.
-fn drop_unfinished(store: &NodeStore) -> Result<(), StoreError> {
-    let clock = store.clock()?;
-    let mut unfinished = BTreeSet::new();
-    store.for_each_record(|record| {
-        if record.dot.sequence > clock.get(record.dot.origin) {
-            unfinished.insert(record.dot.origin);
-        }
-    })?;
-    for origin in unfinished {
-        tracing::warn!(%origin, "a catch-up was broken off; it begins anew");
-        store.engine().apply(&store.forget(origin)?)?;
-    }
-    Ok(())
-}
-
-/// The view and the digests that the stored records make.
-fn load(store: &NodeStore, secret: [u8; 32]) -> Result<(View, Digests), StoreError> {
-    drop_unfinished(store)?;
-    let mut states: BTreeMap<GroupId, AnyState> = BTreeMap::new();
-    let digests = Digests::keyed(secret);
-    let mut region = RegionState::default();
-    store.for_each_record(|record| {
-        let Some(group) = record.dot.origin.group() else {
-            if let Err(error) = region.absorb(&record) {
-                tracing::error!(%error, dot = %record.dot, "a stored record was set aside");
-            }
-            return;
-        };
-        let state = states.entry(group).or_insert_with(|| AnyState::new(group));
-        if let Err(error) = state.absorb(&record) {
-            tracing::error!(%error, dot = %record.dot, "a stored record was set aside");
-        }
-        digests.change(&[tidegate_store::Change { old: None, new: record }]);
-    })?;
-    let mut view = View { positions: store.clock()?, region, ..View::default() };
-    let loaded = digests.of(view.positions.iter().filter_map(|(o, _)| o.group()));
-    digests.publish(&view.positions, &loaded);
-    for (group, state) in states {
-        match state {
-            AnyState::Directory(state) => view.directory = state,
-            AnyState::Accounts(state) => drop(view.groups.insert(group.0, state)),
-        }
-    }
-    Ok((view, digests))
 }
 
 /// The driver of the gossip, which begins from the stored clock.
@@ -277,7 +222,7 @@ impl Node {
         let cluster_key = read_keys(&config)?;
         let recovery_key = config.recovery_key.as_deref().map(read_recovery_key).transpose()?;
         let store = open_store(&config, platform.as_ref())?;
-        check_key(&config, &cluster_key, &store).await?;
+        claim(&config, &cluster_key, &store).await?;
         if store.began_anew()? {
             // It belongs to a cluster that knows it, and must never found another.
             config.founding = None;
@@ -307,8 +252,12 @@ impl Node {
             views: Arc::clone(&views),
             suspected: Arc::default(),
         };
-        let dialer =
-            Dialer { platform: Arc::clone(&platform), tls: tls.clone(), views: Arc::clone(&views) };
+        let dialer = Dialer {
+            platform: Arc::clone(&platform),
+            tls: tls.clone(),
+            views: Arc::clone(&views),
+            key_check: cluster_key.check_value(),
+        };
         let peers = Arc::new(Peers::new(identity, dialer, Arc::clone(&link)));
         let (gossip, queues) = Gossip::new();
         let lane = RegionLane::open(
@@ -375,6 +324,7 @@ impl Node {
             recoveries,
             admissions,
             marks,
+            forks: Arc::new(Forks::open(&store)?),
             recovery_key,
             fences: Fences::default(),
             recovering: tokio::sync::Mutex::default(),
@@ -555,28 +505,6 @@ pub(crate) fn read_keys(config: &NodeConfig) -> Result<ClusterKey, StartError> {
     match &config.sealing_key {
         Some(path) => key.with_secrets(&read(path)?).map_err(|e| refused(path, e.to_string())),
         None => Ok(key),
-    }
-}
-
-/// Refuses another cluster key than the one that the store was written with: every state would differ
-/// from those of its peers, and no secret could be opened.
-async fn check_key(
-    config: &NodeConfig,
-    key: &ClusterKey,
-    store: &NodeStore,
-) -> Result<(), StartError> {
-    let check = key.check_value();
-    match store.fact(KEY_CHECK)? {
-        Some(known) if *known == check => Ok(()),
-        Some(_) => Err(StartError::ClusterKey {
-            path: config.cluster_key.clone(),
-            why: "the store in `data` was written with another one".to_owned(),
-        }),
-        None => {
-            let mut batch = Batch::default();
-            batch.put(Tree::Store, KEY_CHECK, check.to_vec());
-            Ok(store.committer().commit(&batch).await?)
-        }
     }
 }
 

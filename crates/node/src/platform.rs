@@ -12,6 +12,7 @@ use std::{
 
 use rand::RngCore;
 use tidegate_policy::UnixMillis;
+use tidegate_replica::NodeId;
 pub use tidegate_store::Engine;
 use tidegate_store::MemoryEngine;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -62,6 +63,10 @@ pub trait Platform: Send + Sync + fmt::Debug + 'static {
     /// Whether peers speak TLS. The simulator has none.
     fn tls(&self) -> bool {
         true
+    }
+    /// The node at an address, on a platform without TLS. Peers that it does not name are refused.
+    fn node_at(&self, _address: IpAddr) -> Option<NodeId> {
+        None
     }
     /// The engine of a node that has no disk of its own, in the simulator and in development: it lives longer than the node, and nothing
     /// commits on a thread of its own. `None`: the store lies in the folder that the settings name.

@@ -18,6 +18,7 @@ use tidegate_store::{NodeStore, StoreError};
 use crate::{
     admission,
     core::Core,
+    forks::Forks,
     gossip::Input,
     link::Link,
     machine::{GroupMachine, generations, joining},
@@ -34,6 +35,7 @@ const LOOK_AGAIN: Duration = Duration::from_millis(500);
 /// Carries Raft messages over the peers' channels.
 struct PeerTransport {
     peers: Arc<Peers>,
+    forks: Arc<Forks>,
     /// The group's generation.
     generation: u32,
 }
@@ -45,6 +47,14 @@ impl Transport for PeerTransport {
         message: RaftMessage,
         deadline: Duration,
     ) -> BoxFuture<Result<bytes::Bytes, TransportError>> {
+        if self
+            .forks
+            .of(Origin::Group { group: message.group, generation: self.generation })
+            .is_some()
+        {
+            let error = TransportError::Unreachable("the group has two histories".to_owned());
+            return Box::pin(core::future::ready(Err(error)));
+        }
         let peers = Arc::clone(&self.peers);
         let message = RaftMessage { generation: self.generation, ..message };
         Box::pin(async move {
@@ -313,7 +323,11 @@ impl Warden {
         let platform = Arc::clone(&core.platform);
         let config =
             GroupConfig { me: core.me, group, timings, now: Arc::new(move || platform.wall().0) };
-        let transport = Arc::new(PeerTransport { peers: Arc::clone(&core.peers), generation });
+        let transport = Arc::new(PeerTransport {
+            peers: Arc::clone(&core.peers),
+            forks: Arc::clone(&core.forks),
+            generation,
+        });
         let handle = Group::start(config, self.store.clone(), transport, Arc::new(machine)).await?;
         // One of them is enough to begin; the others learn of it.
         if founders.iter().min() == Some(&core.me) {

@@ -44,3 +44,6 @@ pub use tidegate_model::RejectionKind;
 pub use token::{TOKEN_POSITIONS_MAX, Token};
 pub use trusted::{find_principals, shown_role, shown_trust};
 pub use view::View;
+
+/// A node says this of itself while nothing may be decided from its store.
+pub const STORE_LACKS: &str = "has a new store, or an older copy, and hears first what that lacks";

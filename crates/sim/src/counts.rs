@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, fmt, ops::AddAssign};
 
 use tidegate_history::{quarantines, registers};
 
-use crate::plan::KINDS;
+use crate::plan::{DRAWN, KINDS};
 
 /// Behind a count in the output of a run, so that whoever started it can add it up.
 const MARK: &str = "counted";
@@ -51,7 +51,7 @@ fn rules() -> impl Iterator<Item = &'static str> {
 impl Default for Counts {
     fn default() -> Self {
         let happened = HAPPENED.iter().map(|name| (*name).to_owned());
-        let faults = KINDS.iter().map(|kind| fault(kind));
+        let faults = KINDS.iter().take(DRAWN).map(|kind| fault(kind));
         let rules = rules().map(rule);
         Self(happened.chain(faults).chain(rules).map(|name| (name, 0)).collect())
     }

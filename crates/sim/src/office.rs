@@ -12,8 +12,8 @@ use rand_chacha::ChaCha8Rng;
 use tidegate_client::{CallError, Client};
 use tidegate_proto::{
     cluster::v1::{
-        ChangeVotersRequest, DescribeClusterRequest, Group, Node, RegisterNodeRequest,
-        RemoveNodeRequest,
+        ChangeVotersRequest, DescribeClusterRequest, DescribeNodeRequest, Group, Node,
+        RegisterNodeRequest, RemoveNodeRequest,
     },
     membership::v1::{AddGroupRequest, MoveAccountRequest},
     propagation::v1::GetReplicationStatusRequest,
@@ -40,6 +40,11 @@ const MOVES_MOST: u32 = 20;
 pub enum Change {
     /// A node joins.
     Join {
+        /// Its number.
+        node: u64,
+    },
+    /// A node has lost its store. The operator waits until it votes again.
+    Readmit {
         /// Its number.
         node: u64,
     },
@@ -254,6 +259,17 @@ impl Operator {
             Change::Join { node } => {
                 self.register(node).await?;
                 self.serves(node).await
+            }
+            Change::Readmit { node } => {
+                let client = client(node, PATIENCE)?;
+                while !client
+                    .send(&DescribeNodeRequest {})
+                    .await
+                    .is_ok_and(|own| own.learning.is_empty())
+                {
+                    tokio::time::sleep(AGAIN).await;
+                }
+                Ok(())
             }
             Change::Leave { node } => {
                 self.office.lock().serving.remove(&node);

@@ -71,10 +71,22 @@ pub enum Fault {
     MoveHome(Who),
     /// A node's disk is copied when the fault begins, and the copy is put back when it ends.
     OldDisk(Who),
+    /// A node gets an empty disk, and keeps its number.
+    NewDisk(Who),
+    /// Two nodes are started with each other's disks until the fault ends.
+    Swap(Who, Who),
+    /// A disk takes no write until the fault ends.
+    ReadOnly(Who),
+    /// A node is started with another cluster key until the fault ends.
+    WrongKey(Who),
+    /// A copy of a node's folder is started on another machine.
+    Twin(Who),
+    /// Copies of all nodes are started beside the cluster.
+    Drill,
 }
 
 /// The kinds of faults, as scenario files and reports name them.
-pub const KINDS: [&str; 22] = [
+pub const KINDS: [&str; 28] = [
     "crash",
     "power",
     "partition",
@@ -97,7 +109,16 @@ pub const KINDS: [&str; 22] = [
     "move",
     "move-home",
     "old-disk",
+    "new-disk",
+    "swap",
+    "read-only",
+    "wrong-key",
+    "twin",
+    "drill",
 ];
+
+/// A seed draws its mix from so many of [`KINDS`]. The others come where a scenario names them.
+pub const DRAWN: usize = 22;
 
 impl Fault {
     /// Its place in [`KINDS`].
@@ -125,6 +146,12 @@ impl Fault {
             Self::Move => 19,
             Self::MoveHome(_) => 20,
             Self::OldDisk(_) => 21,
+            Self::NewDisk(_) => 22,
+            Self::Swap(..) => 23,
+            Self::ReadOnly(_) => 24,
+            Self::WrongKey(_) => 25,
+            Self::Twin(_) => 26,
+            Self::Drill => 27,
         }
     }
 
@@ -162,7 +189,7 @@ struct Mix {
 impl Mix {
     fn draw(rng: &mut ChaCha8Rng) -> Self {
         let mut weights = [0; KINDS.len()];
-        for weight in &mut weights {
+        for weight in weights.iter_mut().take(DRAWN) {
             *weight = if rng.random_bool(0.6) { rng.random_range(1..=4) } else { 0 };
         }
         if weights.iter().all(|w| *w == 0) {
@@ -211,7 +238,13 @@ fn fault(rng: &mut ChaCha8Rng, kind: usize) -> Fault {
         18 => Fault::Wipe(who),
         19 => Fault::Move,
         20 => Fault::MoveHome(who),
-        _ => Fault::OldDisk(who),
+        21 => Fault::OldDisk(who),
+        22 => Fault::NewDisk(who),
+        23 => Fault::Swap(who, other),
+        24 => Fault::ReadOnly(who),
+        25 => Fault::WrongKey(who),
+        26 => Fault::Twin(who),
+        _ => Fault::Drill,
     }
 }
 
@@ -269,7 +302,7 @@ mod tests {
 
     #[test]
     fn faults_stay_within_the_run_and_every_kind_occurs() {
-        let mut struck = [0; KINDS.len()];
+        let mut struck = [0; DRAWN];
         for seed in 0..100 {
             let events = drawn(seed);
             assert!(!events.is_empty(), "seed {seed}");

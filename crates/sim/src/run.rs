@@ -9,9 +9,10 @@ use turmoil::Sim;
 use crate::{
     counts::{self, Counts},
     history::{self, What},
+    loss,
     office::{self, SharedOffice},
     plan::{self, Event},
-    scenario::{Scenario, ScenarioError},
+    scenario::{Scenario, ScenarioError, Story},
     workload::{self, Failure, Seen, Shared},
     world::{Bug, CLIENTS_HOST, Cluster, Files},
 };
@@ -93,6 +94,9 @@ pub fn run(settings: &Settings, files: &Files) -> Result<Outcome, Failure> {
         .build();
     let (office, shared) = (SharedOffice::default(), Shared::default());
     let mut cluster = Cluster::start(&mut sim, files, seed, bug, Arc::clone(&office));
+    if settings.scenario.story == Some(Story::MostStoresLost) {
+        return loss::run(&mut sim, &mut cluster, seed);
+    }
     let least = (WRITES_LEAST * length.as_secs()).div_ceil(300);
     let pause_ms = settings.scenario.workload.pause_ms.unwrap_or_else(|| pace(seed));
     let knows = |name| workload::Knows {
@@ -130,8 +134,13 @@ pub fn run(settings: &Settings, files: &Files) -> Result<Outcome, Failure> {
         cluster.tend(&mut sim);
     }
     counts.add("runs that were served again", 1);
-    let seen = shared.lock().clone();
-    let violations = verdict(&seen, &mut counts);
+    let mut seen = shared.lock().clone();
+    bury_stores(&mut seen.quarantines, &cluster.events.stores_lost);
+    let mut violations = verdict(&seen, &mut counts);
+    let misled = cluster.events.misled.iter();
+    violations.extend(
+        misled.map(|node| format!("n{node} started with a disk or key that it had to refuse")),
+    );
     tell_events(&cluster, &office, &mut counts);
     if office.lock().moves > 0 {
         let over = seen.moving.values().filter(|moves| **moves == Some(0)).count();
@@ -180,6 +189,20 @@ fn work(
         }
     }
     Ok(())
+}
+
+/// A quarantine is on one disk until it has spread. So it counts as taken by a node that is gone
+/// where that disk was lost afterwards.
+fn bury_stores(history: &mut quarantines::History, lost: &[(u64, Duration)]) {
+    const NO_NODE: u64 = 0;
+    history.gone.insert(NO_NODE);
+    for op in &mut history.ops {
+        if let quarantines::What::Taken { node, .. } = &mut op.what
+            && lost.iter().any(|(of, at)| of == node && op.start < *at)
+        {
+            *node = NO_NODE;
+        }
+    }
 }
 
 /// What contradicts the promises, and how often each was put to the test.

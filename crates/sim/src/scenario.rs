@@ -16,6 +16,14 @@ pub enum World {
     Nodes,
 }
 
+/// A run of whole nodes with a plot of its own. Each seed draws its details.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Story {
+    /// More than a minority of the voters forget what they acknowledged.
+    MostStoresLost,
+}
+
 /// A scenario.
 #[derive(Clone, Debug, Default, PartialEq, Deserialize)]
 #[serde(deny_unknown_fields, default)]
@@ -24,6 +32,8 @@ pub struct Scenario {
     pub about: String,
     /// Where it takes place; the command line may say so, too.
     pub world: Option<World>,
+    /// The plot, where there is one.
+    pub story: Option<Story>,
     /// Simulated seconds with faults.
     pub seconds: Option<u64>,
     /// Milliseconds within which a pure world must converge once all faults are over.

@@ -1,6 +1,7 @@
 //! The cluster on turmoil's network: its hosts and disks, and what becomes of them when a fault begins and ends.
 
 mod disk;
+mod mistakes;
 mod platform;
 mod striking;
 
@@ -30,6 +31,7 @@ use turmoil::{Sim, net::TcpStream};
 
 use self::{
     disk::{Alert, Alerts, Copied, Disk},
+    mistakes::Mistake,
     platform::{SimPlatform, Skew},
 };
 use crate::{
@@ -91,6 +93,7 @@ impl Files {
     pub fn write() -> io::Result<Self> {
         let folder = tempfile::tempdir()?;
         fs::write(folder.path().join("cluster.key"), "5a".repeat(32))?;
+        fs::write(folder.path().join("wrong.key"), "a5".repeat(32))?;
         fs::write(folder.path().join("operator.secret"), SECRET)?;
         Ok(Self { folder })
     }
@@ -151,6 +154,8 @@ struct Machine {
     /// What its next life starts with.
     config: Arc<Mutex<NodeConfig>>,
     skew: Arc<Mutex<Skew>>,
+    /// The mistake that its next life starts with.
+    mistake: Arc<Mutex<Option<Mistake>>>,
 }
 
 /// What has happened to the cluster beside the faults themselves.
@@ -162,6 +167,10 @@ pub struct Events {
     pub rot_found: u64,
     /// Batches that power cuts took.
     pub batches_lost: u64,
+    /// Nodes that started with a disk or a key that they had to refuse.
+    pub misled: BTreeSet<u64>,
+    /// The times at which nodes lost their stores and kept their numbers.
+    pub stores_lost: Vec<(u64, Duration)>,
 }
 
 /// The cluster's machines, and what is under way.
@@ -182,6 +191,8 @@ pub struct Cluster {
     copies: BTreeMap<u64, (Duration, Copied)>,
     /// Nothing more goes wrong until then: others must be able to say that a disk is an older copy.
     calm_until: Duration,
+    /// The time at which a fault ended or a node was started last.
+    mended: Duration,
     /// Voters of the directory that a node knew when it went away for long.
     knew: BTreeMap<u64, BTreeSet<u64>>,
     /// When a row that rots counts as one that nothing depends on.
@@ -239,6 +250,7 @@ impl Cluster {
             struck: BTreeMap::new(),
             copies: BTreeMap::new(),
             calm_until: Duration::ZERO,
+            mended: Duration::ZERO,
             knew: BTreeMap::new(),
             well_again: None,
             random: ChaCha8Rng::seed_from_u64(seed ^ 0x7469_6465),
@@ -268,7 +280,9 @@ impl Cluster {
         let config = Arc::new(Mutex::new(config(&self.folder, node, &region, &peers)));
         let wall = Duration::from_millis(self.random.random_range(0..2_000));
         let skew = Arc::new(Mutex::new(Skew::new(wall)));
+        let mistake = Arc::new(Mutex::new(None::<Mistake>));
         let machine = Machine {
+            mistake: Arc::clone(&mistake),
             disk: Arc::clone(&disk),
             config: Arc::clone(&config),
             skew: Arc::clone(&skew),
@@ -287,8 +301,12 @@ impl Cluster {
                 skew: Arc::clone(&skew),
             };
             let (config, alerts) = (config.lock().clone(), Arc::clone(&alerts));
+            let mistake = mistake.lock().clone();
             async move {
-                live(config, platform, node, alerts).await;
+                match mistake {
+                    Some(mistake) => mistake.make(config, platform, alerts).await,
+                    None => live(config, platform, node, alerts).await,
+                }
                 Ok(())
             }
         });

@@ -4,10 +4,12 @@ use core::ops::Bound;
 
 use bytes::Bytes;
 
-use crate::{Batch, NodeStore, StoreError, Tree};
+use crate::{Batch, Engine, NodeStore, Rows, StoreError, Tree};
 
 /// The fact that the store is condemned.
 const VOID: &[u8] = b"void";
+/// The value of that fact once the store was copied. While it is being copied the value is a time.
+const COPIED: &[u8] = b"copied";
 /// The fact that it was emptied once.
 const ANEW: &[u8] = b"anew";
 /// What of the store's own facts stays.
@@ -28,6 +30,61 @@ const TREES: [Tree; 9] = [
     Tree::Floor,
     Tree::Store,
 ];
+
+/// Copies a condemned store, before [`NodeStore::open`] empties it. Does nothing for any other store.
+///
+/// `open` gives the engine of the copy. Its argument is the `now` of the first try, so that a copy
+/// that was cut short is finished in the same place.
+///
+/// # Errors
+/// One of the two stores fails. The condemned one keeps all that it had.
+pub fn set_aside<E: Engine>(
+    engine: &dyn Engine,
+    now: u64,
+    open: impl FnOnce(u64) -> Result<E, StoreError>,
+) -> Result<(), StoreError> {
+    let Some(void) = engine.get(Tree::Store, VOID)?.filter(|void| **void != *COPIED) else {
+        return Ok(());
+    };
+    let note = |value: &[u8]| {
+        let mut batch = Batch::default();
+        batch.put(Tree::Store, VOID, value.to_vec());
+        engine.apply(&batch)?;
+        engine.sync()
+    };
+    let time = void.first_chunk().copied().map_or(now, u64::from_be_bytes);
+    note(&time.to_be_bytes())?;
+    let copy = open(time)?;
+    for tree in TREES {
+        in_steps(engine, tree, |rows| {
+            let mut batch = Batch::default();
+            for (key, row) in
+                rows.into_iter().filter(|(key, _)| tree != Tree::Store || **key != *VOID)
+            {
+                batch.put(tree, key, row);
+            }
+            copy.apply(&batch)?;
+            copy.sync()
+        })?;
+    }
+    note(COPIED)
+}
+
+/// Hands all rows of a tree to `take`, some at a time.
+fn in_steps(
+    engine: &dyn Engine,
+    tree: Tree,
+    take: impl Fn(Rows) -> Result<(), StoreError>,
+) -> Result<(), StoreError> {
+    let mut after: Option<Bytes> = None;
+    loop {
+        let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+        let rows = engine.scan(tree, from, Bound::Unbounded, STEP)?;
+        let Some((last, _)) = rows.last() else { return Ok(()) };
+        after = Some(last.clone());
+        take(rows)?;
+    }
+}
 
 impl NodeStore {
     /// Writes down, durably, that everything in this store is void. It goes with the next [`NodeStore::open`].
@@ -92,18 +149,13 @@ impl NodeStore {
             Tree::Store => **key == *VOID || **key == *FORMAT,
             _ => false,
         };
-        let mut after: Option<Bytes> = None;
-        loop {
-            let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
-            let rows = self.engine().scan(tree, from, Bound::Unbounded, STEP)?;
-            let Some((last, _)) = rows.last() else { return Ok(()) };
-            after = Some(last.clone());
+        in_steps(self.engine().as_ref(), tree, |rows| {
             let mut batch = Batch::default();
             for (key, _) in rows.iter().filter(|(key, _)| !stays(key)) {
                 batch.delete(tree, key.clone());
             }
-            self.engine().apply(&batch)?;
-        }
+            self.engine().apply(&batch)
+        })
     }
 }
 

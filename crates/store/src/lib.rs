@@ -24,6 +24,7 @@ mod rows;
 mod sled_engine;
 
 pub use commit::Committer;
+pub use condemn::set_aside;
 pub use engine::{Batch, Engine, Op, ROW_MAX, Rows};
 pub use error::StoreError;
 pub use faulty::{Faults, FaultyEngine};

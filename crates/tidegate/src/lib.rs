@@ -5,7 +5,6 @@
 mod check;
 mod commands;
 mod dev;
-mod doctor;
 mod http;
 mod metadata;
 mod profile;

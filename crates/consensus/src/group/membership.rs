@@ -120,6 +120,11 @@ impl Group {
         self.0.raft.metrics().borrow_watched().last_log_index.is_some()
     }
 
+    /// The index of the last entry of this node's log, committed or not.
+    pub fn last_index(&self) -> u64 {
+        self.0.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)
+    }
+
     /// Who is told what the group commits and does not vote, as far as this node knows.
     pub fn learners(&self) -> BTreeSet<NodeId> {
         let (configs, known) = self.membership();

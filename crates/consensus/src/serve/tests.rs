@@ -73,7 +73,7 @@ fn append(prev: Option<u64>, indexes: &[u64]) -> Bytes {
         vote: Some(vote),
         prev: prev.map(id),
         entries: indexes.iter().map(entry).collect(),
-        commit: None,
+        ..AppendW::default()
     };
     w.encode_to_vec().into()
 }
@@ -97,6 +97,22 @@ async fn entries_with_a_gap_are_refused_and_others_are_taken() {
     assert_eq!(AppendReplyW::decode(conflict).unwrap().kind, 2);
     let unknown = group.handle(99, Bytes::new()).await.unwrap_err();
     assert!(unknown.contains("kind 99"), "{unknown}");
+    group.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_later_leader_can_t_pass_other_entries_for_the_committed_ones() {
+    let group = follower().await;
+    let mut w = AppendW::decode(append(None, &[0, 1, 2])).unwrap();
+    w.commit = w.entries[2].log_id;
+    group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap();
+    while group.status().applied < 2 {
+        tokio::task::yield_now().await;
+    }
+    w.vote = Some(VoteW { term: 2, node: 3, committed: true });
+    w.entries[2].log_id = Some(LogIdW { term: 2, node: 3, index: 2 });
+    let refused = group.handle(wire::APPEND, w.encode_to_vec().into()).await.unwrap_err();
+    assert!(refused.contains("another entry at 2"), "{refused}");
     group.shutdown().await;
 }
 

@@ -65,8 +65,13 @@ impl Backup {
     }
 }
 
-/// The directory's records for a cluster of `config`'s nodes, in which this one alone votes.
-fn begin_anew(records: Vec<Record>, config: &NodeConfig, id: &str, at: Dot) -> Vec<Record> {
+/// The directory's records for a cluster of `config`'s nodes, in which this one alone votes. `id` is the new cluster's.
+fn begin_anew(
+    records: Vec<Record>,
+    config: &NodeConfig,
+    (id, backup_taken): (&str, u64),
+    at: Dot,
+) -> Vec<Record> {
     let mut all = Vec::new();
     for mut record in records {
         let Some(value) = record.value.take() else { continue };
@@ -78,7 +83,12 @@ fn begin_anew(records: Vec<Record>, config: &NodeConfig, id: &str, at: Dot) -> V
                 let known = Some(&old.organization).filter(|id| !id.is_empty());
                 let organization = known.unwrap_or(&old.id).clone();
                 let (id, name) = (id.to_owned(), config.cluster.clone());
-                Some(Cluster { id, name, organization, ..old }.encode_to_vec().into())
+                let restored_from = old.id.clone();
+                Some(
+                    Cluster { id, name, organization, restored_from, backup_taken, ..old }
+                        .encode_to_vec()
+                        .into(),
+                )
             }
             Some(Key::Placement(_)) => {
                 let old = Placement::decode(value).unwrap_or_default();
@@ -108,14 +118,14 @@ async fn write_group(
     config: &NodeConfig,
     placement: &Placement,
     image: Image,
-    id: &str,
+    identity: (&str, u64),
 ) -> Result<(), RestoreError> {
     let group = GroupId(placement.group);
     let (past, origin) = generations(group, &placement.ended);
     let (mut records, local) = read_chunks(image.chunks).map_err(BackupError::from)?;
     if group == GroupId::DIRECTORY {
         let at = Dot { origin, sequence: image.index };
-        records = begin_anew(records, config, id, at);
+        records = begin_anew(records, config, identity, at);
     }
     records.retain(|record| record.value.is_some());
     let known = |of| of == origin || past.iter().any(|(past, _)| *past == of);
@@ -167,7 +177,7 @@ pub async fn restore(config: &NodeConfig, from: impl Read) -> Result<Backup, Res
     for placement in directory.placements() {
         let image = images.remove(&placement.group).unwrap_or_default();
         let index = image.index;
-        write_group(&store, config, placement, image, &id).await?;
+        write_group(&store, config, placement, image, (&id, backup.head().taken)).await?;
         // The caller tells people of each group's index.
         backup.images.insert(placement.group, Image { index, ..Image::default() });
     }

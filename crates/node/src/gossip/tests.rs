@@ -42,7 +42,12 @@ async fn driver() -> (Driver, Gossip, Queues) {
         views: Arc::clone(&views),
         suspected: Arc::default(),
     };
-    let dialer = Dialer { platform: Arc::clone(&platform), tls: None, views: Arc::clone(&views) };
+    let dialer = Dialer {
+        platform: Arc::clone(&platform),
+        tls: None,
+        key_check: [0; 8],
+        views: Arc::clone(&views),
+    };
     let peers = Arc::new(Peers::new(me, dialer, Arc::new(LinkModel::new(1))));
     let mut replica = Replica::new(ReplicaConfig::new(ME, region), Clock::default(), 1);
     replica.set_members([member(HOME, vec![GroupId(1)]), member(ME, Vec::new())]);

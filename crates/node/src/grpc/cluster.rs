@@ -34,6 +34,7 @@ use super::{
 use crate::{
     core::Core,
     divergence::Fenced,
+    forks,
     gate::Model,
     join,
     link::{Delay, Link},
@@ -236,6 +237,7 @@ fn own_health(core: &Core) -> DescribeNodeResponse {
         recovery_key: core.recovery_key.map(hex::encode).unwrap_or_default(),
         roles_trusting_names: roles_trusting_names(core),
         policies_compared_anew: policies_compared_anew(core),
+        forks: forks::describe(core),
         fenced: fenced.iter().map(fenced_account).collect(),
         mended,
         learning: learning(core),
@@ -435,6 +437,7 @@ impl ClusterHandler {
             roles_trusting_names: Vec::new(),
             policies_compared_anew: Vec::new(),
             fenced: Vec::new(),
+            forks: Vec::new(),
             mended: 0,
             ..health
         }))

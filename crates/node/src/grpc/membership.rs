@@ -198,6 +198,9 @@ impl MembershipHandler {
         let DrainNodeRequest { request_id, id, end } = request.get_ref();
         let change = Change::Drain(DrainNode { node: *id, end: *end });
         let done = self.change(&request, "tidegate:DrainNode", request_id, change).await?;
+        if !*end {
+            crate::departure::handed_over(&self.0, NodeId(*id)).await.map_err(refuse)?;
+        }
         Ok(Response::new(DrainNodeResponse { metadata: Some(done.1) }))
     }
 

@@ -38,7 +38,7 @@ use crate::{
     admission, aws, carrying,
     core::{Core, Tried},
     dial::{PeerIdentity, cluster_of},
-    divergence,
+    divergence, forks,
     gossip::Input,
     marks,
     peers::{EVICTED, development},
@@ -62,6 +62,9 @@ async fn answer(core: Arc<Core>, from: Option<NodeId>, request: RaftRequest) -> 
                 != (Origin::Group { group: number, generation: request.generation }) =>
         {
             Err("the group is in another generation here".to_owned())
+        }
+        Some(_) if forks::check(&core, number).is_err() => {
+            Err("the group has two histories".to_owned())
         }
         Some(group) => group.handle(request.kind, request.body).await,
         None => Err("this node does not vote in that group yet".to_owned()),
@@ -288,7 +291,13 @@ impl PeerHandler {
                 check_not_evicted(&core, from)?;
                 cluster.check(&core)?;
                 // What nodes write waits behind nothing that groups do: neither in the driver's queue, nor on the way to it.
-                let read = Message::decode(message.clone()).map(|mut message| {
+                let read = Message::decode(message.clone());
+                if let Ok(Message::Push { frame, .. } | Message::PullReply { frame, .. }) = &read
+                    && forks::is_frozen(&core, frame.origin)
+                {
+                    continue;
+                }
+                let read = read.map(|mut message| {
                     let first = urgent && message.is_urgent();
                     // Signatures are verified here, beside the machine, and each once.
                     let input = match core.vouching.check(from, &mut message) {

@@ -267,7 +267,12 @@ impl PropagationHandler {
             published: positions(if p.node == core.me { &status.published } else { &p.published }),
             round_trip: p.rtt.map(wire::duration),
         });
+        let restored = view.directory.cluster().filter(|c| !c.restored_from.is_empty()).map(|c| {
+            let taken = tidegate_policy::UnixMillis(c.backup_taken);
+            format!("from the backup of cluster {} at {taken}", c.restored_from)
+        });
         Ok(Response::new(GetReplicationStatusResponse {
+            restored: restored.unwrap_or_default(),
             node: core.me.to_string(),
             region: core.region.to_string(),
             groups: view

@@ -67,6 +67,18 @@ pub enum StartError {
         "another node runs as {0}: each needs a number and a store of its own, and a copy of a store is no new node"
     )]
     Runs(NodeId),
+    /// The store is another node's.
+    #[error(
+        "the store in `{path}` is that of {owner}, and this node is {me}: give each node its own disk, or an empty one"
+    )]
+    Foreign {
+        /// The folder.
+        path: PathBuf,
+        /// The node that wrote the store.
+        owner: NodeId,
+        /// The node of the settings.
+        me: NodeId,
+    },
     /// The state of a group.
     #[error("the state of a group can't be read")]
     State(#[from] std::io::Error),

@@ -19,10 +19,10 @@ use tidegate_service::{Reason, ServiceError};
 
 use super::{
     order::{self, Signed},
-    plan::{GroupPlan, Said, Source, plan},
+    plan::{GroupPlan, Said, Source, branches, plan},
     steps,
 };
-use crate::core::Core;
+use crate::{core::Core, forks};
 
 /// How long a node has to answer that is asked how it stands; one that does not counts as lost.
 const LOOK_MAX: Duration = Duration::from_secs(3);
@@ -138,18 +138,41 @@ async fn plans(core: &Core, survey: &Survey, voters: &[u64]) -> Vec<GroupPlan> {
     found.into_iter().zip(works).filter(|(_, works)| !works).map(|(plan, _)| plan).collect()
 }
 
+fn names(nodes: &[u64]) -> String {
+    nodes.iter().map(|n| format!("n{n}")).collect::<Vec<_>>().join(", ")
+}
+
+/// Refuses while nodes of both sides of a fork answer. The operator chooses, never the program.
+fn check_one_history(survey: &Survey) -> Result<(), ServiceError> {
+    let mut all = survey.said.iter().map(|(group, said)| (group, branches(said)));
+    let Some((group, branches)) = all.find(|(_, branches)| branches.len() > 1) else {
+        return Ok(());
+    };
+    let side =
+        |(position, nodes): &(u64, Vec<u64>)| format!("{} at position {position}", names(nodes));
+    let message = format!(
+        "g{group} has two histories, and these nodes hold different states: {}. Choose the state to keep, stop the other nodes, and ask again",
+        branches.iter().map(side).collect::<Vec<_>>().join("; ")
+    );
+    Err(ServiceError::new(Reason::ValidationError, message))
+}
+
 /// What may be lost, for people.
 fn losses(core: &Core, plans: &[GroupPlan], lost: &[u64]) -> Vec<String> {
-    let names =
-        |nodes: &[u64]| nodes.iter().map(|n| format!("n{n}")).collect::<Vec<_>>().join(", ");
     let mut losses = Vec::new();
+    for fork in forks::describe(core) {
+        losses.push(format!(
+            "every change of g{} from position {} on that only the other history has",
+            fork.group, fork.position
+        ));
+    }
     if !lost.is_empty() {
         losses.push(format!(
             "changes of the last moments that were acknowledged and reached nobody but {}: whoever holds a token of one is told that it was dropped",
             names(lost)
         ));
         losses.push(format!(
-            "everything that {} do by themselves from now on: they are evicted, and their stores are emptied when they come back",
+            "everything that {} do by themselves from now on: they are evicted, and their stores are set aside when they come back",
             names(lost)
         ));
     }
@@ -259,6 +282,7 @@ pub(crate) async fn recover(
     execute: bool,
 ) -> Result<RecoverClusterResponse, ServiceError> {
     let survey = survey(&core).await;
+    check_one_history(&survey)?;
     let mut plans = plans(&core, &survey, &wanted.voters).await;
     if plans.is_empty() {
         let message = "every group has more than half of its voters, or nobody has anything of it: there is nothing to recover";

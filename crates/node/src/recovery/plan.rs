@@ -46,15 +46,30 @@ fn foremost(said: &Said, voters: &[u64]) -> Option<(u64, u64)> {
     said.iter().map(of).max().map(|(merged, _, node)| (node, merged))
 }
 
+/// The nodes that hold entries from behind a fork, by their position and digest. A recovery keeps
+/// one history, so all nodes that take part in it must have the same state.
+pub(super) fn branches(said: &Said) -> Vec<(u64, Vec<u64>)> {
+    let Some(fork) = said.values().map(|state| state.fork).filter(|at| *at > 0).min() else {
+        return Vec::new();
+    };
+    let mut branches: BTreeMap<(u64, &[u8]), Vec<u64>> = BTreeMap::new();
+    for (node, state) in said.iter().filter(|(_, state)| state.published >= fork) {
+        branches.entry((state.published, &state.digest)).or_default().push(*node);
+    }
+    branches.into_iter().map(|((position, _), nodes)| (position, nodes)).collect()
+}
+
 /// The plan for a group; `None`: enough of its voters answer, so that there is nothing to recover.
 pub(super) fn plan(placement: &Placement, said: &Said, voters: &[u64]) -> Option<GroupPlan> {
     let (group, generation) = (placement.group, placement.generation());
     let speakers: BTreeSet<u64> = placement.voters.iter().copied().collect();
     let votes = |voter: &u64| said.get(voter).is_some_and(|state| !state.forgot);
     let lost_voters: Vec<u64> = speakers.iter().copied().filter(|v| !votes(v)).collect();
-    let survivors = speakers.iter().copied().filter(|voter| said.contains_key(voter)).collect();
+    // A fork has frozen the copies of read replicas, too: the halt lets them go on.
+    let is_forked = said.values().any(|state| state.fork > 0);
+    let survivors = said.keys().copied().filter(|n| is_forked || speakers.contains(n)).collect();
     let before = said.iter().find(|(_, s)| s.ended.len() > placement.ended.len());
-    if lost_voters.len() * 2 < speakers.len() && before.is_none() {
+    if lost_voters.len() * 2 < speakers.len() && before.is_none() && !is_forked {
         return None;
     }
     let otherwise = foremost(said, voters)?;

@@ -149,6 +149,7 @@ fn look(core: &Core, group: GroupId) -> Result<RecoveryState, Status> {
         applied: log.applied,
         refusal: String::new(),
         forgot: !admission::counts(core, &view, group),
+        fork: core.forks.of(origin).unwrap_or_default(),
     })
 }
 

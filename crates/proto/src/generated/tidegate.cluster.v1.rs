@@ -345,6 +345,32 @@ pub struct DescribeNodeResponse {
     /// Policies that may decide otherwise since apply version 5, at most 100, each by its ARN or by account, entity and name.
     #[prost(string, repeated, tag = "192")]
     pub policies_compared_anew: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Groups that have two histories, and take no writes.
+    #[prost(message, repeated, tag = "193")]
+    pub forks: ::prost::alloc::vec::Vec<Fork>,
+}
+/// A group whose voters have committed two different logs.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Fork {
+    /// The group.
+    #[prost(uint32, tag = "1")]
+    pub group: u32,
+    /// The first position at which the logs differ.
+    #[prost(uint64, tag = "2")]
+    pub position: u64,
+    /// The two logs.
+    #[prost(message, repeated, tag = "3")]
+    pub branches: ::prost::alloc::vec::Vec<Branch>,
+}
+/// One log of a fork.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Branch {
+    /// A voter that has signed it.
+    #[prost(string, tag = "1")]
+    pub node: ::prost::alloc::string::String,
+    /// The position that it had reached then.
+    #[prost(uint64, tag = "2")]
+    pub position: u64,
 }
 /// Secrets that are sealed under one key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -236,9 +236,34 @@ pub struct StoreMark {
     /// The node's signature.
     #[prost(bytes = "bytes", tag = "7")]
     pub signature: ::prost::bytes::Bytes,
+    /// The count that the run began with. A store that began below a mark of another run is an older copy.
+    #[prost(uint64, tag = "8")]
+    pub began: u64,
+}
+/// A voter's word on the log that it has applied.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignedHistory {
+    /// The voter.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// The group.
+    #[prost(uint32, tag = "2")]
+    pub group: u32,
+    /// Its generation.
+    #[prost(uint32, tag = "3")]
+    pub generation: u32,
+    /// The end of the log and its last epochs, as the consensus crate writes them.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub history: ::prost::bytes::Bytes,
+    /// The first bytes of the key that signed.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub key: ::prost::bytes::Bytes,
+    /// The voter's signature.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub signature: ::prost::bytes::Bytes,
 }
 /// A node's word on its store, or only the question.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RememberRequest {
     /// The caller.
     #[prost(uint64, tag = "1")]
@@ -246,13 +271,19 @@ pub struct RememberRequest {
     /// How far its store is. Absent: it only asks.
     #[prost(message, optional, tag = "2")]
     pub mark: ::core::option::Option<StoreMark>,
+    /// The histories that the caller has applied, and both sides of each fork that it knows.
+    #[prost(message, repeated, tag = "3")]
+    pub histories: ::prost::alloc::vec::Vec<SignedHistory>,
 }
 /// What the called node remembers.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RememberResponse {
     /// The newest word of the caller, in whatever run. Absent: none.
     #[prost(message, optional, tag = "1")]
     pub newest: ::core::option::Option<StoreMark>,
+    /// Both sides of each fork; for a caller that only asks, or whose store is an older copy, also the longest history of every other group.
+    #[prost(message, repeated, tag = "2")]
+    pub histories: ::prost::alloc::vec::Vec<SignedHistory>,
 }
 /// What became of a command.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -458,6 +489,9 @@ pub struct RecoveryState {
     /// again.
     #[prost(bool, tag = "13")]
     pub forgot: bool,
+    /// The log index at which the group has forked into two histories; 0: it has one.
+    #[prost(uint64, tag = "14")]
+    pub fork: u64,
 }
 /// Asks for the digests of accounts.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -128,6 +128,9 @@ pub struct GetReplicationStatusResponse {
     /// All nodes, itself included.
     #[prost(message, repeated, tag = "4")]
     pub nodes: ::prost::alloc::vec::Vec<NodeStatus>,
+    /// The backup that the cluster was restored from, in a sentence for people. Empty: it was founded.
+    #[prost(string, tag = "5")]
+    pub restored: ::prost::alloc::string::String,
 }
 /// A group at the answering node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

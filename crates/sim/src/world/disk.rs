@@ -22,6 +22,8 @@ pub(super) enum Alert {
     Torn,
     /// Its node has ended: it could not start, or not go on.
     Ended,
+    /// Its node has started with a disk or a key that it had to refuse.
+    Misled,
 }
 
 /// Alerts, each with the number of its node.
@@ -37,7 +39,7 @@ struct Rot {
 }
 
 /// The rows of a disk at some moment.
-pub(super) type Copied = BTreeMap<Bytes, Bytes>;
+pub(crate) type Copied = BTreeMap<Bytes, Bytes>;
 
 /// What is wrong with a disk.
 #[derive(Debug, Default)]
@@ -51,6 +53,8 @@ struct Illness {
     dead: bool,
     /// The next sync fails, and what it should have written is lost.
     sync_fails: bool,
+    /// Every write fails.
+    read_only: bool,
     rot: Option<Rot>,
 }
 
@@ -75,8 +79,8 @@ impl Disk {
     fn set(&self, change: impl FnOnce(&mut Illness)) {
         let mut illness = self.illness.lock();
         change(&mut illness);
-        let Illness { full, tears, dead, sync_fails, rot } = &*illness;
-        let ill = *full || *tears || *dead || *sync_fails || rot.is_some();
+        let Illness { full, tears, dead, sync_fails, read_only, rot } = &*illness;
+        let ill = *full || *tears || *dead || *sync_fails || *read_only || rot.is_some();
         self.ill.store(ill, Ordering::Relaxed);
     }
 
@@ -86,6 +90,10 @@ impl Disk {
 
     pub(super) fn fill(&self, full: bool) {
         self.set(|i| i.full = full);
+    }
+
+    pub(super) fn protect(&self, read_only: bool) {
+        self.set(|i| i.read_only = read_only);
     }
 
     /// The power goes at the next sync, or not after all. Gives whether that was still to come.
@@ -206,6 +214,9 @@ impl Engine for Disk {
 
     fn apply(&self, batch: &Batch) -> Result<(), StoreError> {
         self.check()?;
+        if self.is_ill() && self.illness.lock().read_only {
+            return Err(StoreError::Io("read-only file system".to_owned()));
+        }
         self.rows.apply(batch)
     }
 

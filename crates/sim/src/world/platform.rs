@@ -1,12 +1,13 @@
 //! The platform of a simulated node: turmoil's network, clocks that are wrong, a random source of its own, a disk that outlives it.
 
-use std::{fmt, io, sync::Arc, time::Duration};
+use std::{fmt, io, net::IpAddr, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use rand::RngCore;
 use rand_chacha::ChaCha8Rng;
 use tidegate_node::platform::{Accepting, BoxFuture, BoxedIo, Listener, Platform};
 use tidegate_policy::UnixMillis;
+use tidegate_replica::NodeId;
 use tidegate_store::Engine;
 use turmoil::net::{TcpListener, TcpStream};
 
@@ -132,6 +133,12 @@ impl Platform for SimPlatform {
 
     fn tls(&self) -> bool {
         false
+    }
+
+    fn node_at(&self, address: IpAddr) -> Option<NodeId> {
+        // The hosts `n2` and `n2-copy` both hold the certificate of n2.
+        let host = turmoil::reverse_lookup(address)?;
+        host.strip_prefix('n')?.split('-').next()?.parse().ok().map(NodeId)
     }
 
     fn engine(&self) -> Option<Arc<dyn Engine>> {

@@ -69,6 +69,7 @@ impl Cluster {
             | Fault::Drift(who, _)
             | Fault::Torn(who)
             | Fault::SyncFails(who)
+            | Fault::ReadOnly(who)
             | Fault::Pause(who) => self.whoever(*who),
             Fault::Gone(who) => {
                 let far = self.of_region(false);
@@ -80,11 +81,20 @@ impl Cluster {
             | Fault::OneWay(a, b)
             | Fault::Hold(a, b)
             | Fault::Slow(a, b, _) => self.pair(*a, *b),
-            Fault::BitRot(who, _) | Fault::Wipe(who) | Fault::OldDisk(who) if self.is_whole() => {
+            Fault::BitRot(who, _)
+            | Fault::Wipe(who)
+            | Fault::NewDisk(who)
+            | Fault::WrongKey(who)
+            | Fault::Twin(who)
+            | Fault::OldDisk(who)
+                if self.is_whole() =>
+            {
                 let mut lost = self.whoever(*who);
                 lost.retain(|n| !self.is_alone(*n));
                 lost
             }
+            Fault::Swap(a, b) if self.is_whole() => self.pair(*a, *b),
+            Fault::Drill if self.is_whole() => self.members(),
             Fault::Voters(who) if self.is_whole() => {
                 let home = self.of_region(true);
                 home.get(who % home.len().max(1)).copied().into_iter().collect()
@@ -112,6 +122,11 @@ impl Cluster {
             | Fault::Move
             | Fault::MoveHome(_)
             | Fault::OldDisk(_)
+            | Fault::NewDisk(_)
+            | Fault::Swap(..)
+            | Fault::WrongKey(_)
+            | Fault::Twin(_)
+            | Fault::Drill
             | Fault::Join(_) => Vec::new(),
         }
     }
@@ -182,6 +197,9 @@ impl Cluster {
                 }
             }
             (Fault::FullDisk(_), _) => self.disks(victims).iter().for_each(|m| m.disk.fill(true)),
+            (Fault::ReadOnly(_), _) => {
+                self.disks(victims).iter().for_each(|m| m.disk.protect(true))
+            }
             // Both count once a sync has met them.
             (Fault::Torn(_), _) => {
                 for machine in self.disks(victims) {
@@ -233,12 +251,12 @@ impl Cluster {
                 self.office.lock().ask(Change::Join { node });
                 return true;
             }
-            _ => return self.close_ways(sim, fault, victims),
+            _ => return self.close_ways(sim, fault, victims) || self.mistake(sim, fault, victims),
         }
         !victims.is_empty()
     }
 
-    fn cut_power(&mut self, sim: &mut Sim<'_>, node: u64, kept: usize) {
+    pub(crate) fn cut_power(&mut self, sim: &mut Sim<'_>, node: u64, kept: usize) {
         sim.crash(host(node));
         self.restarts.remove(&node);
         if let Some(machine) = self.machines.get(&node) {
@@ -278,23 +296,25 @@ impl Cluster {
         (self.ailing, self.well_again) = (None, None);
     }
 
-    fn start_again(&mut self, sim: &mut Sim<'_>, node: u64) {
+    pub(crate) fn start_again(&mut self, sim: &mut Sim<'_>, node: u64) {
         let gone = self.office.lock().gone.contains(&node);
         if !gone && !sim.is_host_running(host(node)) {
             self.settle_again(node);
             sim.bounce(host(node));
+            self.mended = sim.elapsed();
         }
     }
 
     /// A fault ends. Gives whether it was still to strike.
     pub fn mend(&mut self, sim: &mut Sim<'_>, place: usize, fault: &Fault) -> bool {
         let Some(victims) = self.struck.remove(&place) else { return false };
+        self.mended = sim.elapsed();
         if cuts(fault) {
             let mut office = self.office.lock();
             office.cut.retain(|node| !victims.contains(node));
         }
         match (fault, victims.as_slice()) {
-            (Fault::Crash(_) | Fault::Power | Fault::Gone(_), nodes) => {
+            (Fault::Crash(_) | Fault::Power | Fault::Gone(_) | Fault::NewDisk(_), nodes) => {
                 for node in nodes {
                     self.start_again(sim, *node);
                 }
@@ -315,6 +335,14 @@ impl Cluster {
             }
             (Fault::FullDisk(_), nodes) => {
                 self.disks(nodes).iter().for_each(|m| m.disk.fill(false));
+            }
+            (Fault::ReadOnly(_), nodes) => {
+                self.disks(nodes).iter().for_each(|m| m.disk.protect(false))
+            }
+            (Fault::Swap(..) | Fault::WrongKey(_), nodes) => {
+                for node in nodes {
+                    self.restart_with(sim, *node, None);
+                }
             }
             (Fault::Torn(_), nodes) => {
                 let missed = self.disks(nodes).iter().all(|m| m.disk.tear(false));
@@ -350,10 +378,7 @@ impl Cluster {
         if !is_old || !all_there || !self.is_whole() || self.is_alone(node) {
             return false;
         }
-        self.cut_power(sim, node, 0);
-        if let Some(machine) = self.machines.get(&node) {
-            machine.disk.put_back(rows);
-        }
+        self.replace_store(sim, node, rows);
         self.start_again(sim, node);
         self.calm_until = now + HEARD_WITHIN;
         true
@@ -364,6 +389,7 @@ impl Cluster {
         let alerts = core::mem::take(&mut *self.alerts.lock());
         for (node, alert) in alerts {
             match alert {
+                Alert::Misled => drop(self.events.misled.insert(node)),
                 Alert::Torn => {
                     let many = self.machines.get(&node).map_or(0, |m| m.disk.unsynced());
                     let kept = self.random.random_range(0..=many);

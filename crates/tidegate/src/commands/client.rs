@@ -181,7 +181,10 @@ async fn status(client: &Client, format: Format) -> Result<ExitCode, Failure> {
             positions.join(" "),
         ]);
     }
-    let head = format!("As {} in {} sees it:", answer.node, answer.region);
+    let mut head = format!("As {} in {} sees it:", answer.node, answer.region);
+    if !answer.restored.is_empty() {
+        head = format!("This cluster was restored {}.\n{head}", answer.restored);
+    }
     print(&format!("{head}\n\n{}\n{}", lines(&groups), lines(&nodes)))?;
     Ok(ExitCode::SUCCESS)
 }

@@ -6,6 +6,7 @@ use std::{
 };
 
 use tidegate_client::Client;
+use tidegate_doctor::{Finding, Level, Own, Sample, diagnose};
 use tidegate_proto::{
     cluster::v1::{
         DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest, ListLinksRequest,
@@ -19,10 +20,7 @@ use super::{
     people::{lines, table},
     report::code,
 };
-use crate::{
-    doctor::{Finding, Level, Own, Sample, diagnose},
-    profile,
-};
+use crate::profile;
 
 /// How long a node may take to answer.
 const ANSWER_MAX: Duration = Duration::from_secs(5);
@@ -86,13 +84,19 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failu
     let profile = profile::read(&globals.profile)?;
     let (mut samples, mut silent, mut cluster) = (Vec::new(), Vec::new(), None);
     let mut clients = Vec::new();
-    for endpoint in profile::endpoints(&profile, &globals.at)? {
+    // All at once: nodes that are lost must not delay the diagnosis one after the other.
+    let profile = &profile;
+    let asked = profile::endpoints(profile, &globals.at)?.into_iter().map(|endpoint| async move {
         let asked = async {
-            let client = profile::connect(&profile, &endpoint.node).await?;
+            let client = profile::connect(profile, &endpoint.node).await?;
             let (sample, described) = ask(&client, &endpoint.node).await?;
             Ok::<_, Failure>((client, sample, described))
         };
-        match tokio::time::timeout(ANSWER_MAX, asked).await {
+        let answer = tokio::time::timeout(ANSWER_MAX, asked).await;
+        (endpoint, answer)
+    });
+    for (endpoint, answer) in futures::future::join_all(asked).await {
+        match answer {
             Ok(Ok((client, sample, described))) => {
                 clients.push((endpoint, client));
                 samples.push(sample);

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_node::STORE_LACKS;
 use tidegate_proto::cluster::v1::{DescribeClusterResponse, Group};
+use tidegate_service::STORE_LACKS;
 
 use super::{Findings, Level, Sample, level};
 

@@ -163,7 +163,7 @@ fn a_node_that_is_silent_costs_its_groups_the_quorum() {
 
 #[test]
 fn a_group_whose_voters_have_forgotten_is_told_apart_from_one_whose_voters_are_down() {
-    let silent = [("n2".to_owned(), format!("n2 {}", tidegate_node::STORE_LACKS))];
+    let silent = [("n2".to_owned(), format!("n2 {}", tidegate_service::STORE_LACKS))];
     let found = diagnose(Some(&cluster()), &[sample(1)], &[], &silent, NOW);
     let quorum = found.iter().find(|f| f.check == "quorum").unwrap();
     assert!(quorum.means.contains("1 of its 2 voters have lost their stores (n2)"), "{quorum:?}");

@@ -25,7 +25,7 @@ const STALENESS_WARN: Duration = Duration::from_secs(5);
 
 /// How bad it is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Level {
+pub enum Level {
     /// As it should be.
     Ok,
     /// It works, and deserves a look.
@@ -36,7 +36,7 @@ pub(crate) enum Level {
 
 impl Level {
     /// In a word.
-    pub(crate) fn word(self) -> &'static str {
+    pub fn word(self) -> &'static str {
         match self {
             Self::Ok => "ok",
             Self::Warn => "warn",
@@ -47,45 +47,45 @@ impl Level {
 
 /// One thing that was looked at.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Finding {
+pub struct Finding {
     /// How bad it is.
-    pub(crate) level: Level,
+    pub level: Level,
     /// What was looked at.
-    pub(crate) check: &'static str,
+    pub check: &'static str,
     /// Whose.
-    pub(crate) about: String,
+    pub about: String,
     /// What it means.
-    pub(crate) means: String,
+    pub means: String,
     /// What to do; empty where all is well.
-    pub(crate) advice: &'static str,
+    pub advice: &'static str,
 }
 
 /// What a node says of itself. Times in Unix milliseconds.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Own {
+pub struct Own {
     /// Its own words.
-    pub(crate) node: DescribeNodeResponse,
+    pub node: DescribeNodeResponse,
     /// How far its clock is ahead of this machine's, and how wrong that may be.
-    pub(crate) offset_ms: Option<i64>,
+    pub offset_ms: Option<i64>,
     /// Half the round trip of the question.
-    pub(crate) offset_error: Duration,
+    pub offset_error: Duration,
     /// When its certificate ends.
-    pub(crate) certificate_ms: Option<i64>,
+    pub certificate_ms: Option<i64>,
     /// When the first of its authorities ends.
-    pub(crate) authority_ms: Option<i64>,
+    pub authority_ms: Option<i64>,
     /// Links that it shapes.
-    pub(crate) links: Vec<String>,
+    pub links: Vec<String>,
 }
 
 /// A node that answered.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Sample {
+pub struct Sample {
     /// Its name in the profile.
-    pub(crate) name: String,
+    pub name: String,
     /// What it says of itself.
-    pub(crate) own: Own,
+    pub own: Own,
     /// How it sees the cluster.
-    pub(crate) status: GetReplicationStatusResponse,
+    pub status: GetReplicationStatusResponse,
 }
 
 /// Gathers findings.
@@ -499,7 +499,7 @@ fn versions(samples: &[Sample], found: &mut Findings) {
 }
 
 /// Everything that there is to say, the worst first.
-pub(crate) fn diagnose(
+pub fn diagnose(
     cluster: Option<&DescribeClusterResponse>,
     samples: &[Sample],
     later: &[(String, GetReplicationStatusResponse)],
@@ -508,6 +508,7 @@ pub(crate) fn diagnose(
 ) -> Vec<Finding> {
     let mut found = Findings::default();
     let development = cluster.is_some_and(|c| c.development);
+    forks::forks(samples, &mut found);
     reach::reach(cluster, samples, silent, &mut found);
     groups(samples, later, &mut found);
     for sample in samples {
@@ -522,6 +523,7 @@ pub(crate) fn diagnose(
     found.0
 }
 
+mod forks;
 mod reach;
 mod trusts;
 

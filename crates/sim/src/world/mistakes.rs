@@ -1,0 +1,134 @@
+//! Operators do the wrong thing to nodes: they replace, swap and copy disks, and mix up keys.
+
+use std::{sync::Arc, time::Duration};
+
+use parking_lot::Mutex;
+use rand::{RngCore, SeedableRng};
+use rand_chacha::ChaCha8Rng;
+use tidegate_node::{Node, config::NodeConfig};
+use turmoil::Sim;
+
+use super::{Alert, Alerts, Cluster, Copied, Disk, SimPlatform, Skew, host};
+use crate::{office::Change, plan::Fault};
+
+/// In this time a copy has heard that its original runs.
+const REFUSED_WITHIN: Duration = Duration::from_secs(6);
+
+/// A start that the node must refuse.
+#[derive(Clone, Debug)]
+pub(super) enum Mistake {
+    /// The disk is a copy of a running node's, or another node's.
+    Disk(Arc<Disk>),
+    /// The cluster key is another one.
+    Key,
+}
+
+impl Mistake {
+    /// Starts a node with the mistake, and tells the world if it runs.
+    pub(super) async fn make(
+        self,
+        mut config: NodeConfig,
+        mut platform: SimPlatform,
+        alerts: Alerts,
+    ) {
+        match self {
+            Self::Disk(disk) => platform.disk = disk,
+            Self::Key => config.cluster_key.set_file_name("wrong.key"),
+        }
+        let node = config.node;
+        match Node::start(config, Arc::new(platform)).await {
+            Ok(_) => alerts.lock().push((node, Alert::Misled)),
+            Err(error) => tracing::info!(node, %error, "a mistake was refused"),
+        }
+    }
+}
+
+impl Cluster {
+    /// The durable rows of a node's disk.
+    pub(crate) fn copy(&self, node: u64) -> Copied {
+        self.machines.get(&node).map(|machine| machine.disk.copy()).unwrap_or_default()
+    }
+
+    /// Stops a node, and puts other rows in the place of its disk.
+    pub(crate) fn replace_store(&mut self, sim: &mut Sim<'_>, node: u64, rows: Copied) {
+        self.cut_power(sim, node, 0);
+        if let Some(machine) = self.machines.get(&node) {
+            machine.disk.put_back(rows);
+            *machine.mistake.lock() = None;
+        }
+        self.events.stores_lost.push((node, sim.elapsed()));
+        self.office.lock().ask(Change::Readmit { node });
+    }
+
+    fn copied_disk(&self, node: u64) -> Arc<Disk> {
+        let disk = Disk::new(node, self.bug, Alerts::default());
+        disk.put_back(self.copy(node));
+        Arc::new(disk)
+    }
+
+    /// Starts a node again, with a mistake or without the last one.
+    pub(super) fn restart_with(&mut self, sim: &mut Sim<'_>, node: u64, mistake: Option<Mistake>) {
+        self.cut_power(sim, node, 0);
+        if let Some(machine) = self.machines.get(&node) {
+            *machine.mistake.lock() = mistake;
+        }
+        self.start_again(sim, node);
+    }
+
+    /// Starts a copy of a node on a host of its own.
+    fn start_twin(&mut self, sim: &mut Sim<'_>, node: u64) {
+        let Some(config) = self.machines.get(&node).map(|m| m.config.lock().clone()) else {
+            return;
+        };
+        let (disk, alerts, seed) =
+            (self.copied_disk(node), Arc::clone(&self.alerts), self.random.next_u64());
+        let name = format!("{}-copy{seed}", host(node));
+        sim.host(name.clone(), move || {
+            let platform = SimPlatform {
+                name: name.clone(),
+                disk: Arc::clone(&disk),
+                random: Mutex::new(ChaCha8Rng::seed_from_u64(seed)),
+                started: Duration::ZERO,
+                skew: Arc::new(Mutex::new(Skew::new(Duration::ZERO))),
+            };
+            let made = Mistake::Disk(Arc::clone(&disk)).make(
+                config.clone(),
+                platform,
+                Arc::clone(&alerts),
+            );
+            async move {
+                made.await;
+                Ok(())
+            }
+        });
+    }
+
+    /// Makes the mistake that a fault names. `false`: it names none.
+    pub(super) fn mistake(&mut self, sim: &mut Sim<'_>, fault: &Fault, victims: &[u64]) -> bool {
+        match (fault, victims) {
+            (Fault::NewDisk(_), [a]) => self.replace_store(sim, *a, Copied::new()),
+            (Fault::WrongKey(_), [a]) => self.restart_with(sim, *a, Some(Mistake::Key)),
+            (Fault::Swap(..), [a, b]) => {
+                for (node, other) in [(*a, *b), (*b, *a)] {
+                    self.restart_with(sim, node, Some(Mistake::Disk(self.copied_disk(other))));
+                }
+            }
+            // The copy of a node that is away is that node.
+            (Fault::Twin(_) | Fault::Drill, [_, ..]) if self.is_quiet(sim) => {
+                for node in victims {
+                    self.start_twin(sim, *node);
+                }
+                self.calm_until = sim.elapsed() + REFUSED_WITHIN;
+            }
+            _ => return false,
+        }
+        true
+    }
+
+    /// True once no fault has struck for so long that every node runs and is heard.
+    fn is_quiet(&self, sim: &Sim<'_>) -> bool {
+        self.struck.is_empty()
+            && self.restarts.is_empty()
+            && sim.elapsed() > self.mended + REFUSED_WITHIN / 2
+    }
+}
