@@ -3,8 +3,8 @@
 Usage: strangers.py PROGRAM [SECONDS]. It starts a development cluster of its own, measures a good client's signed
 calls in peace, then from 200 addresses and at last from the good client's own: 2,000 idle connections at all three
 ports of the node, 50 that send a byte a second, and 20 of the worst unsigned requests a second. It ends with exit
-code 1 where the good client's slowest hundredth takes more than 100 ms, a call of his is refused, or the node's
-memory is not back within a tenth and 16 MiB a minute later.
+code 1 where the good client's slowest hundredth takes more than 100 ms, a call of his is refused, another node
+needs more than 2 s to connect, or the node's memory is not back within a tenth and 16 MiB a minute later.
 """
 
 import asyncio
@@ -14,6 +14,7 @@ import json
 import multiprocessing
 import pathlib
 import resource
+import socket
 import ssl
 import subprocess
 import sys
@@ -29,6 +30,7 @@ from federation import Provider
 from permissions import started
 
 IDLE, SLOW, WORST_A_SECOND = 2_000, 50, 20
+RECONNECT_SECONDS_MAX = 2
 SLOWEST_MS = 100.0
 MEMORY_GROWTH_MAX = 1.1
 STS = {"Version": "2011-06-15"}
@@ -154,6 +156,27 @@ class Flood:
         await asyncio.gather(*tasks, return_exceptions=True)
 
 
+def reconnect(folder: str, port: int, seconds: float, results) -> None:
+    """Connects to the peer port as n2, again and again. Tells the longest wait for the first frame, in seconds."""
+    settings = tomllib.loads(pathlib.Path(f"{folder}/n2.toml").read_text())
+    context = ssl.create_default_context(cafile=settings["tls"]["ca"])
+    context.load_cert_chain(settings["tls"]["certificate"], settings["tls"]["key"])
+    context.set_alpn_protocols(["h2"])
+    longest, began, end = 0.0, time.monotonic(), time.monotonic() + seconds
+    while time.monotonic() < end:
+        try:
+            plain = socket.create_connection(("127.0.0.1", port), timeout=RECONNECT_SECONDS_MAX)
+            with context.wrap_socket(plain, server_hostname=f"n1.{settings['cluster']}.tidegate") as peer:
+                peer.sendall(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n")
+                answered = bool(peer.recv(9))
+        except OSError:
+            answered = False
+        longest = max(longest, time.monotonic() - began)
+        time.sleep(0.25)
+        began = time.monotonic() if answered else began
+    results.put(longest)
+
+
 def memory(process: subprocess.Popen) -> int:
     """Memory that the process holds itself, in MiB: pages of its program file are the system's to take back."""
     status = pathlib.Path(f"/proc/{process.pid}/status").read_text()
@@ -181,14 +204,18 @@ def main() -> None:
                 results = multiprocessing.Queue()
                 client = multiprocessing.Process(target=good, args=(f"{folder}/profile.toml", seconds, results))
                 client.start()
+                waits = multiprocessing.Queue()
+                multiprocessing.Process(target=reconnect, args=(folder, ports[2], seconds, waits)).start()
                 flood = Flood(ports, ports[0], requests, sources or [""])
                 if sources:
                     asyncio.run(flood.run(lambda: not client.is_alive() or not results.empty()))
                 median, slowest, count, refused = results.get(timeout=seconds + 60)
                 client.join()
                 numbers = f"median {median:.1f} ms, p99 {slowest:.1f} ms, {count} calls, {len(refused)} refused"
+                wait = waits.get(timeout=60)
+                numbers += f", a node connects within {wait * 1000:.0f} ms"
                 print(f"{name}: {numbers}; {memory(process)} MiB; strangers: {flood.answers}", flush=True)
-                return f"{name}: {numbers} {refused[:2]}" if slowest > SLOWEST_MS or refused else None
+                return f"{name}: {numbers} {refused[:2]}" if slowest > SLOWEST_MS or refused or wait > RECONNECT_SECONDS_MAX else None
 
             before = 0
             for name, sources in (

@@ -2,7 +2,7 @@
 //!
 //! The one idea: a record's key holds the node and incarnation that wrote it, so every key has one writer, and the newest record of a key is
 //! that writer's last word. What holds for the cluster is the join over writers, made when records are absorbed ([`RegionState`]): the
-//! union of quarantines, the maximum of times. A lift is no region record: it is a command in the account's group that names the quarantines
+//! union of quarantines, each writer's latest time. A lift is no region record: it is a command in the account's group that names the quarantines
 //! it saw. The two meet as a two-phase set ([`standing`]), in whatever order they arrive.
 
 mod key;
@@ -10,6 +10,7 @@ mod quarantine;
 mod rules;
 mod standing;
 mod state;
+mod times;
 
 pub use key::{KEYS, RegionKey, check_writer, writer};
 pub use quarantine::{
@@ -23,8 +24,8 @@ pub use rules::{
 };
 pub use standing::{is_void, quarantined, standing, void_before};
 pub use state::{
-    ABSENCE_MILLIS_MAX, LAST_USED_MILLIS_MAX, RegionState, SESSION_MILLIS_MAX, quarantine_is_over,
-    void_is_over,
+    ABSENCE_MILLIS_MAX, LAST_USED_MILLIS_MAX, LastUses, RegionState, SESSION_MILLIS_MAX,
+    quarantine_is_over, void_is_over,
 };
 
 #[cfg(test)]

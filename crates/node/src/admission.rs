@@ -35,7 +35,7 @@ use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tonic::Status;
 
 use crate::{
-    core::Core,
+    core::{Core, Standing},
     dial::OTHER_KEY,
     gossip::oldest,
     marks::{self, Found},
@@ -346,6 +346,8 @@ async fn learn(core: &Core) -> Result<(), NotYet> {
     // Else the groups would take out the node that has the number by right.
     let found = marks::compare(core).await;
     if found == Found::Runs {
+        // The next start knows the directory, and ends with the reason.
+        core.standing.send_replace(Standing::Void);
         return Err(NotYet::Runs);
     }
     let votes = view.directory.placements().filter(|p| p.speakers().any(|n| n == core.me.0));
@@ -383,6 +385,10 @@ async fn catch_up(core: &Core, view: &View) -> Result<(), NotYet> {
 
 /// Asks the other voters of the groups in which this node waits.
 async fn ask(core: &Core, view: &View, waiting: &[GroupId]) -> Result<(), NotYet> {
+    // A recovery has begun the group anew: nothing that the node once said counts there.
+    if let Some(group) = waiting.iter().find(|group| counts(core, view, **group)) {
+        return Ok(core.admissions.settle(*group, false).await?);
+    }
     let mut voters: BTreeMap<GroupId, BTreeSet<NodeId>> = BTreeMap::new();
     for group in waiting {
         let speakers = view.directory.placement(*group).into_iter().flat_map(Placement::speakers);

@@ -386,8 +386,8 @@ pub(crate) async fn ask_grant(
 }
 
 /// The region of a node that carries a call, by the directory.
-pub(crate) fn region_of(core: &Core, carrier: Option<NodeId>) -> Option<String> {
-    Some(core.views.load().directory.node(carrier?.0)?.region.clone())
+pub(crate) fn region_of(core: &Core, carrier: NodeId) -> Option<String> {
+    Some(core.views.load().directory.node(carrier.0)?.region.clone())
 }
 
 /// The region of the node that a carried call came to.

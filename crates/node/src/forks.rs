@@ -187,7 +187,12 @@ pub(crate) fn holds_a_branch(core: &Core) -> bool {
     let holds = |(group, row): &(GroupId, Witnessed)| {
         row.fork > 0 && History::read(*group, &core.store).is_ok_and(|own| own.index >= row.fork)
     };
-    present(core).iter().any(holds)
+    let view = core.views.load();
+    let forked = present(core).into_iter().filter(holds);
+    let forked: Vec<_> = forked.filter_map(|(group, _)| view.directory.placement(group)).collect();
+    // In a group of other voters this store may be the only old one, and must not count.
+    let mut own = view.directory.placements().filter(|p| p.voters.contains(&core.me.0));
+    !forked.is_empty() && own.all(|own| forked.iter().any(|p| p.voters == own.voters))
 }
 
 /// Lets a leader commit an empty entry where a voter has signed more than the leader's log has. A

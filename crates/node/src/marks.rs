@@ -77,6 +77,8 @@ pub(crate) struct Marks {
     store: NodeStore,
     /// Names this run.
     run: u64,
+    /// Its start, in milliseconds since the Unix epoch.
+    started: u64,
     count: AtomicU64,
     /// The count that this run began with.
     began: AtomicU64,
@@ -96,6 +98,7 @@ impl Marks {
         Ok(Self {
             store: store.clone(),
             run: u64::from_le_bytes(run),
+            started: platform.real_wall().0,
             count: AtomicU64::new(count),
             began: AtomicU64::new(count),
             heard: Mutex::default(),
@@ -161,6 +164,8 @@ pub(crate) fn answer(core: &Core, request: RememberRequest) -> RememberResponse 
 struct Answers {
     /// The newest mark of an earlier run of this node, or of another node under its number.
     newest: Option<StoreMark>,
+    /// True if at least half of those that answered remember this run.
+    is_connected: bool,
     histories: Vec<Vec<SignedHistory>>,
 }
 
@@ -190,7 +195,12 @@ async fn ask(core: &Core, mark: Option<StoreMark>, within: Duration) -> Answers 
     let is_own = |m: &StoreMark| {
         m.node == core.me.0 && m.run != core.marks.run && core.vouching.has_signed(m)
     };
-    Answers { newest: marks.into_iter().flatten().filter(is_own).max_by_key(order), histories }
+    let knowing = marks.iter().flatten().filter(|mark| mark.run == core.marks.run).count();
+    Answers {
+        is_connected: 2 * knowing >= marks.len(),
+        newest: marks.into_iter().flatten().filter(is_own).max_by_key(order),
+        histories,
+    }
 }
 
 /// Compares the histories that this node knows with those of all others, now.
@@ -262,7 +272,14 @@ async fn tell(core: Arc<Core>) {
     answers.hear(&core);
     forks::test_leaders(&core).await;
     let began = core.marks.began.load(Ordering::Acquire);
-    if answers.newest.is_none_or(|known| !has_forgotten(&StoreMark { began, ..mark }, &known)) {
+    let mark = StoreMark { began, ..mark };
+    let Some(known) = answers.newest.filter(|known| has_forgotten(&mark, known)) else { return };
+    if known.time > core.marks.started.saturating_add(RECENT_MAX) {
+        // Two nodes have run under this number at once. The one that the others don't know starts
+        // again, and ends there if the first still runs.
+        if !answers.is_connected {
+            core.standing.send_replace(Standing::Void);
+        }
         return;
     }
     if forks::holds_a_branch(&core) {

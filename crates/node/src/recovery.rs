@@ -20,7 +20,8 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use parking_lot::RwLock;
 use prost::Message;
-use tidegate_model::recovery::Recovered;
+use tidegate_model::recovery::{RecoverGroups, Recovered};
+use tidegate_proto::membership::v1::RecoveryOrder;
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
@@ -57,6 +58,12 @@ pub(crate) struct Row {
     /// From [`phase::CLOSED`] on: who begins the next one.
     #[prost(uint64, tag = "4")]
     pub(crate) seed: u64,
+    /// From [`phase::CLOSED`] on: the operator's order, as it was signed.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub(crate) order: Bytes,
+    /// Its signature by the recovery key.
+    #[prost(bytes = "bytes", tag = "6")]
+    pub(crate) order_signature: Bytes,
 }
 
 /// The recoveries of a node's groups, as its store has them.
@@ -133,17 +140,22 @@ impl Recoveries {
         self.row(group).filter(|row| row.generation == generation)
     }
 
-    /// Returns true if this node has closed all of these groups just so, and there is one. A command without a group could still evict nodes.
-    pub(crate) fn has_closed(&self, groups: &[Recovered]) -> bool {
-        let rows = self.rows.read();
+    /// True if this node has closed all groups of a command just so, by an order that names its voters.
+    /// A command without a group, or one of a recovery that is over, could still evict nodes.
+    pub(crate) fn has_closed(&self, view: &View, command: &RecoverGroups) -> bool {
+        let names_voters = |order: Bytes| {
+            order.is_empty()
+                || RecoveryOrder::decode(order).is_ok_and(|o| o.voters == command.voters)
+        };
         let is_closed = |group: &Recovered| {
-            rows.get(&GroupId(group.group)).is_some_and(|row| {
+            self.under_way(view, GroupId(group.group)).is_some_and(|row| {
                 row.phase >= phase::CLOSED
                     && (row.generation, row.seed) == (group.generation, group.seed)
                     && row.ended.last() == Some(&group.base)
+                    && names_voters(row.order)
             })
         };
-        !groups.is_empty() && groups.iter().all(is_closed)
+        !command.groups.is_empty() && command.groups.iter().all(is_closed)
     }
 
     /// Who begins the next generation, once this node has heard it.
@@ -159,19 +171,32 @@ mod tests {
 
     #[test]
     fn only_what_this_node_has_closed_is_closed() {
-        let group = Recovered { group: 1, generation: 2, base: 40, seed: 3 };
-        let row = Row { phase: phase::CLOSED, generation: 2, seed: 3, ended: vec![7, 40] };
-        let rows = BTreeMap::from([(GroupId(1), row)]);
+        let group = Recovered { group: 1, generation: 0, base: 40, seed: 3 };
+        let order =
+            RecoveryOrder { voters: vec![3], ..RecoveryOrder::default() }.encode_to_vec().into();
+        let row = Row { phase: phase::CLOSED, seed: 3, ended: vec![40], order, ..Row::default() };
+        let rows =
+            BTreeMap::from([(GroupId(5), Row { generation: 2, ..row.clone() }), (GroupId(1), row)]);
         let recoveries = Recoveries { rows: RwLock::new(rows) };
-        assert!(recoveries.has_closed(&[group]));
-        assert!(!recoveries.has_closed(&[]), "a command without a group could still evict nodes");
+        let has_closed = |groups: &[Recovered], voter| {
+            let command =
+                RecoverGroups { groups: groups.to_vec(), voters: vec![voter], lost: vec![4] };
+            recoveries.has_closed(&View::default(), &command)
+        };
+        assert!(has_closed(&[group], 3));
+        assert!(!has_closed(&[group], 5), "the order names the voters");
+        assert!(!has_closed(&[], 3), "a command without a group could still evict nodes");
+        assert!(
+            !has_closed(&[Recovered { group: 5, generation: 2, ..group }], 3),
+            "it is not under way"
+        );
         for other in [
             Recovered { group: 2, ..group },
             Recovered { generation: 3, ..group },
             Recovered { base: 41, ..group },
             Recovered { seed: 4, ..group },
         ] {
-            assert!(!recoveries.has_closed(&[group, other]), "{other:?}");
+            assert!(!has_closed(&[group, other], 3), "{other:?}");
         }
     }
 }

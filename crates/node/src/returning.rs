@@ -19,10 +19,12 @@ use tidegate_store::{NodeStore, StoreError};
 use tonic::Status;
 
 use crate::{
+    admission::generation,
     core::{Core, Standing},
     gossip::Input,
     machine::generations,
     peers::CallError,
+    recovery::order::{self, Signed},
 };
 
 /// Pause before a node asks again.
@@ -39,7 +41,9 @@ const FRAMES: usize = 8;
 /// Why a node could not return yet. It tries again.
 #[derive(Debug, thiserror::Error)]
 enum NotYet {
-    #[error("no peer that knows the directory answers")]
+    #[error(
+        "no voter of the directory answers: if all were replaced, start this node with --relearn"
+    )]
     Nobody,
     #[error("the peer does not answer")]
     Call(#[from] CallError),
@@ -77,11 +81,29 @@ async fn ask(
     core.peers.call(of, CALL_MAX, |mut c| async move { c.come_back(request).await }).await
 }
 
+/// True if a peer's word may cost this node its store: the peer votes in the directory, or shows an
+/// operator's order that has ended the directory which this node knows, and made the peer a voter.
+fn is_believed(core: &Core, peer: NodeId, answer: &ComeBackResponse) -> bool {
+    let view = core.views.load();
+    let voters = view.directory.placement(GroupId::DIRECTORY);
+    if core.vouching.learns() || voters.is_none_or(|p| p.speakers().any(|n| n == peer.0)) {
+        return true;
+    }
+    let known = generation(core, &view, GroupId::DIRECTORY);
+    let Some(key) = &core.recovery_key else { return false };
+    let signed = Signed { order: answer.order.clone(), signature: answer.order_signature.clone() };
+    order::verify(key, &Core::cluster_id(&view), &signed).is_ok_and(|order| {
+        order.voters.contains(&peer.0)
+            && order.groups.iter().any(|g| g.group == GroupId::DIRECTORY.0 && g.generation >= known)
+    })
+}
+
 async fn step(core: &Core, store: &NodeStore) -> Result<(), NotYet> {
     let peers = core.peers.known();
     let answers = peers.iter().map(|peer| async { (*peer, ask(core, *peer, request(core)).await) });
     let answers = futures::future::join_all(answers).await;
     let answers = answers.into_iter().filter_map(|(peer, answer)| Some((peer, answer.ok()?)));
+    let answers = answers.filter(|(peer, answer)| is_believed(core, *peer, answer));
     // Voters that were lost and recovered without them know each other, and nothing of that.
     let mut known: Vec<_> =
         answers.filter(|(_, a)| a.standing() != NodeStanding::Unspecified).collect();
@@ -231,11 +253,14 @@ pub(crate) async fn answer(
         sequence,
     };
     let positions = positions.iter().map(position).collect();
-    let generation = match core.origin(GroupId::DIRECTORY) {
-        Origin::Group { generation, .. } => generation,
-        Origin::Node { .. } => 0,
-    };
-    Ok(ComeBackResponse { standing: standing.into(), positions, generation })
+    let row = core.recoveries.row(GroupId::DIRECTORY).unwrap_or_default();
+    Ok(ComeBackResponse {
+        standing: standing.into(),
+        positions,
+        generation: generation(core, &view, GroupId::DIRECTORY),
+        order: row.order,
+        order_signature: row.order_signature,
+    })
 }
 
 /// Takes what a node hands over, and waits until it is in the view: durable, and on its way to everybody.

@@ -206,7 +206,7 @@ pub fn assume_federated(
         entity: role.value.id.clone(),
         name: name.to_owned(),
         issued: now.0,
-        good_from: good_from(view, state, &role.value.id),
+        good_from: good_from(view, state, &role.value.id, now),
         expires: now.0 + millis,
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,

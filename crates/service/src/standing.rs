@@ -121,7 +121,7 @@ pub fn check_standing(
         return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
     }
     let session = reference.kind == caller_kind::SESSION;
-    if session && is_void(Some(&view.region), account, &reference.id, reference.issued) {
+    if session && is_void(Some(&view.region), account, &reference.id, reference.issued, now.0) {
         return Err(ServiceError::new(
             Reason::SessionVoid,
             "the session was issued before the time from which sessions of its role are good",

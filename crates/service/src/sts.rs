@@ -265,7 +265,7 @@ pub fn assume_role(
         entity: role.id.clone(),
         name: name.to_owned(),
         issued: now.0,
-        good_from: good_from(view, state, &role.id),
+        good_from: good_from(view, state, &role.id, now),
         expires: now.0 + u64::from(seconds) * 1000,
         policies: (!request.policies.is_empty()).then(|| request.policies.clone()),
         lineage,
@@ -320,8 +320,8 @@ pub(crate) fn lineage_of(own: &Subject<'_>, to: u64) -> Result<Vec<String>, Serv
 }
 
 /// Whoever knows of a time before which sessions are void dates none so that it would void it: 0, or behind that time.
-pub(crate) fn good_from(view: &View, state: &AccountState, role_id: &str) -> u64 {
-    match void_before(Some(&view.region), state, role_id) {
+pub(crate) fn good_from(view: &View, state: &AccountState, role_id: &str, now: UnixMillis) -> u64 {
+    match void_before(Some(&view.region), state, role_id, now.0) {
         0 => 0,
         before => before.saturating_add(CLOCK_SKEW_MAX_MILLIS),
     }

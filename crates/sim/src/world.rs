@@ -191,7 +191,7 @@ pub struct Cluster {
     copies: BTreeMap<u64, (Duration, Copied)>,
     /// Nothing more goes wrong until then: others must be able to say that a disk is an older copy.
     calm_until: Duration,
-    /// The time at which a fault ended or a node was started last.
+    /// The last time at which a fault ended, a node was started or the operator was at work.
     mended: Duration,
     /// Voters of the directory that a node knew when it went away for long.
     knew: BTreeMap<u64, BTreeSet<u64>>,

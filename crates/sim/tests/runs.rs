@@ -44,6 +44,18 @@ fn seeds_keep_the_promises() {
 }
 
 #[test]
+fn mistakes_of_operators_lose_nothing_or_are_named() {
+    let of = |scenario, seeds| ["--shrink", "0", "--scenario", scenario, "--seeds", seeds];
+    // In seed 6 a leader that was cut off meets followers that have forgotten.
+    let lost = of("scenarios/most-stores-lost.toml", "4..8");
+    let outputs = side_by_side([&lost, &of("scenarios/mistakes.toml", "0..3")]);
+    for output in &outputs {
+        assert!(output.status.success(), "{}", text(output));
+    }
+    assert!(text(&outputs[0]).contains("named as two histories"));
+}
+
+#[test]
 fn a_disk_that_lies_about_its_syncs_is_found_out() {
     for seeds in [["30", "50"], ["33", "34"], ["35", "37"]] {
         let of = |seed| ["--here", "--seconds", "20", "--bug", "skip-sync", "--seed", seed];

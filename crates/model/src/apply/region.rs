@@ -25,7 +25,10 @@ pub(super) fn check_standing(
             format!("The caller is quarantined by {}: {}", q.id, q.reason),
         ));
     }
-    if caller.kind == caller_kind::SESSION && is_void(None, account, &caller.id, caller.issued) {
+    // The leader that imported a time has judged it: here every one counts, as in older builds.
+    if caller.kind == caller_kind::SESSION
+        && is_void(None, account, &caller.id, caller.issued, u64::MAX)
+    {
         return Err(Rejection::new(
             RejectionKind::SessionVoid,
             "The session was issued before the time from which sessions of its role are good.",

@@ -6,7 +6,7 @@ use tidegate_replica::lattice::TwoPhaseSet;
 
 use super::{
     CLOCK_SKEW_MAX_MILLIS, Quarantine, ROOT_ENTITY, RegionState, Subject, check_quarantine,
-    quarantine_is_over, void_is_over,
+    quarantine_is_over, times::Timed, void_is_over,
 };
 use crate::{AccountState, command::ImportRegion};
 
@@ -61,9 +61,14 @@ pub fn quarantined<'a>(
 }
 
 /// Sessions of a role are void that were issued before this time, in milliseconds since the Unix epoch; 0: none.
-pub fn void_before(region: Option<&RegionState>, account: &AccountState, role: &str) -> u64 {
-    let written = region.map_or(0, |r| r.void_before(account.id().as_u64(), role));
-    let imported = account.void.get(role).map_or(0, |v| v.before);
+pub fn void_before(
+    region: Option<&RegionState>,
+    account: &AccountState,
+    role: &str,
+    now: u64,
+) -> u64 {
+    let written = region.map_or(0, |r| r.void_before(account.id().as_u64(), role, now));
+    let imported = account.void.get(role).filter(|v| v.has_come(now)).map_or(0, |v| v.before);
     written.max(imported)
 }
 
@@ -73,8 +78,9 @@ pub fn is_void(
     account: &AccountState,
     role: &str,
     issued: u64,
+    now: u64,
 ) -> bool {
-    let before = void_before(region, account, role);
+    let before = void_before(region, account, role, now);
     before > 0 && issued < before.saturating_add(CLOCK_SKEW_MAX_MILLIS)
 }
 
@@ -129,7 +135,7 @@ impl AccountState {
         };
         let quarantines = region.quarantines_of(number).filter(wanted).take(limit);
         let quarantines: Vec<_> = quarantines.map(|q| Quarantine::clone(q)).collect();
-        let voids = region.voids_of(number).filter(|v| {
+        let voids = region.voids_of(number, now).filter(|v| {
             let newer = self.void.get(v.role.as_str()).is_none_or(|have| have < *v);
             newer && !void_is_over(v.before, now)
         });

@@ -6,12 +6,13 @@ use bytes::Bytes;
 use imbl::OrdMap;
 use prost::Message;
 use tidegate_replica::{
-    Record,
+    Origin, Record,
     lattice::{Lattice, MaxReg},
 };
 
 use super::{
     CLOCK_SKEW_MAX_MILLIS, LastUsed, Quarantine, RegionKey, VoidSessions, check_quarantine,
+    times::{Timed, Times},
 };
 use crate::BadRecord;
 
@@ -34,9 +35,9 @@ pub struct RegionState {
     /// By account and id. Two nodes that were asked the same write copies of one quarantine.
     quarantines: Cells<Quarantine>,
     /// By account and role.
-    voids: Cells<VoidSessions>,
+    voids: Times<VoidSessions>,
     /// By account, and access key or role.
-    last_used: Cells<LastUsed>,
+    last_used: Times<LastUsed>,
 }
 
 /// Whether nobody's clock can hold a quarantine for standing any more, and nobody comes back who could.
@@ -76,10 +77,6 @@ fn join<T: Ord>(own: &mut Cells<T>, other: &Cells<T>) {
     }
 }
 
-fn get<'a, T>(cells: &'a Cells<T>, account: u64, name: &str) -> Option<&'a Arc<T>> {
-    cells.get(&account)?.get(name).map(|cell| &cell.0)
-}
-
 fn drop_where<T>(cells: &mut Cells<T>, over: impl Fn(u64, &str, &T) -> bool) {
     let mut gone = Vec::new();
     for (account, names) in cells.iter() {
@@ -98,8 +95,8 @@ fn drop_where<T>(cells: &mut Cells<T>, over: impl Fn(u64, &str, &T) -> bool) {
 impl Lattice for RegionState {
     fn merge(&mut self, other: &Self) {
         join(&mut self.quarantines, &other.quarantines);
-        join(&mut self.voids, &other.voids);
-        join(&mut self.last_used, &other.last_used);
+        self.voids.merge(&other.voids);
+        self.last_used.merge(&other.last_used);
     }
 }
 
@@ -115,6 +112,7 @@ impl RegionState {
         if writer != record.dot.origin {
             return Err(bad("a key of another node"));
         }
+        let Origin::Node { node, .. } = writer else { return Err(bad("a key of a group")) };
         let value = record.value.as_ref().ok_or_else(|| bad("a node's key was deleted"))?;
         match key {
             RegionKey::Quarantine(account, id) => {
@@ -130,10 +128,10 @@ impl RegionState {
                 if void.role != role {
                     return Err(bad("a void time under another's key"));
                 }
-                raise(&mut self.voids, account, role.into(), void);
+                self.voids.raise(account, role.into(), node, void);
             }
             RegionKey::LastUsed(account, cell) => {
-                raise(&mut self.last_used, account, cell.into(), read(value)?);
+                self.last_used.raise(account, cell.into(), node, read(value)?);
             }
         }
         Ok(())
@@ -160,10 +158,8 @@ impl RegionState {
     /// Forgets what [`RegionState::is_over`]. Every node may do so by itself: what is over decides nothing, wherever it is still held.
     pub fn forget_what_is_over(&mut self, now: u64, there: impl Fn(u64, &str) -> bool) {
         drop_where(&mut self.quarantines, |_, _, q| quarantine_is_over(q.until, now));
-        drop_where(&mut self.voids, |_, _, v| void_is_over(v.before, now));
-        drop_where(&mut self.last_used, |account, cell, u| {
-            use_is_over(u, there(account, cell), now)
-        });
+        self.voids.forget(|_, _, v| void_is_over(v.before, now));
+        self.last_used.forget(|account, cell, u| use_is_over(u, there(account, cell), now));
     }
 
     /// The quarantines of an account, ordered by id, whether they stand or not.
@@ -173,7 +169,7 @@ impl RegionState {
 
     /// The accounts of which there are quarantines or void sessions.
     pub fn accounts(&self) -> std::collections::BTreeSet<u64> {
-        self.quarantines.keys().chain(self.voids.keys()).copied().collect()
+        self.quarantines.keys().chain(self.voids.accounts()).copied().collect()
     }
 
     /// All quarantines, ordered by account and id, whether they stand or not.
@@ -182,23 +178,52 @@ impl RegionState {
     }
 
     /// Sessions of a role are void that were issued before this time, in milliseconds since the Unix epoch; 0: none.
-    pub fn void_before(&self, account: u64, role: &str) -> u64 {
-        get(&self.voids, account, role).map_or(0, |v| v.before)
+    /// A time that lies beyond `now`, the reader's clock, counts for nothing yet.
+    pub fn void_before(&self, account: u64, role: &str, now: u64) -> u64 {
+        self.voids.get(account, role, now).map_or(0, |v| v.before)
     }
 
-    /// The times before which sessions of an account's roles are void.
-    pub fn voids_of(&self, account: u64) -> impl Iterator<Item = &Arc<VoidSessions>> {
-        self.voids.get(&account).into_iter().flat_map(|roles| roles.values().map(|v| &v.0))
+    /// The times before which sessions of an account's roles are void at `now`.
+    pub fn voids_of(&self, account: u64, now: u64) -> impl Iterator<Item = &Arc<VoidSessions>> {
+        self.voids.of(account, now).map(|(_, void)| void)
     }
 
-    /// When an access key or role of an account was used last.
-    pub fn last_used(&self, account: u64, cell: &str) -> Option<&Arc<LastUsed>> {
-        get(&self.last_used, account, cell)
+    /// The last uses for a reader whose clock shows `now`, in milliseconds since the Unix epoch.
+    pub fn uses(&self, now: u64) -> LastUses<'_> {
+        LastUses { times: &self.last_used, now }
+    }
+}
+
+/// The last uses whose time has come.
+#[derive(Clone, Copy, Debug)]
+pub struct LastUses<'a> {
+    times: &'a Times<LastUsed>,
+    now: u64,
+}
+
+impl<'a> LastUses<'a> {
+    /// The last use of an access key or role of an account.
+    pub fn last_used(self, account: u64, cell: &str) -> Option<&'a Arc<LastUsed>> {
+        self.times.get(account, cell, self.now)
     }
 
-    /// All that is known of an account's last uses, by access key or role, and by who used which service or action.
-    pub fn last_uses(&self, account: u64) -> impl Iterator<Item = (&Arc<str>, &Arc<LastUsed>)> {
-        let cells = self.last_used.get(&account).into_iter();
-        cells.flat_map(|cells| cells.iter().map(|(name, used)| (name, &used.0)))
+    /// All last uses of an account, by access key or role, and by who used which service or action.
+    pub fn last_uses(
+        self,
+        account: u64,
+    ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<LastUsed>)> {
+        self.times.of(account, self.now)
+    }
+}
+
+impl Timed for VoidSessions {
+    fn millis(&self) -> u64 {
+        self.before
+    }
+}
+
+impl Timed for LastUsed {
+    fn millis(&self) -> u64 {
+        self.minute.saturating_mul(60_000)
     }
 }

@@ -251,10 +251,30 @@ fn sessions_are_void_by_the_greatest_time_that_anybody_wrote() {
     };
     let region = fold([&at(1, NOW), &at(2, NOW - 5)]);
     let account = account(&[]);
-    let void = |issued| is_void(Some(&region), &account, "AROA", issued);
+    let void = |issued| is_void(Some(&region), &account, "AROA", issued, NOW);
     assert!(void(NOW - 1) && void(NOW + CLOCK_SKEW_MAX_MILLIS - 1));
     assert!(!void(NOW + CLOCK_SKEW_MAX_MILLIS));
-    assert!(!is_void(Some(&region), &account, "AROB", 0), "another role");
+    assert!(!is_void(Some(&region), &account, "AROB", 0, NOW), "another role");
+}
+
+#[test]
+fn a_time_in_the_future_hides_no_true_one() {
+    let next_year = NOW + 365 * 24 * 3_600_000;
+    let records = [(1, NOW), (2, next_year)].map(|(node, before)| {
+        let void = VoidSessions { before, role: "AROA".into(), issuer: String::new() };
+        let used = LastUsed { minute: before / 60_000, ..LastUsed::default() };
+        [
+            write(&RegionKey::Void(ACCOUNT, "AROA".into()), &void, origin(node, 1), 1),
+            write(&RegionKey::LastUsed(ACCOUNT, "AKIA".into()), &used, origin(node, 1), 2),
+        ]
+    });
+    let region = fold(records.iter().flatten());
+    assert_eq!(region, fold(records.iter().flatten().rev()));
+    for now in [NOW, next_year] {
+        assert_eq!(region.void_before(ACCOUNT, "AROA", now), now);
+        assert_eq!(region.uses(now).last_used(ACCOUNT, "AKIA").unwrap().minute, now / 60_000);
+        assert_eq!(account(&[]).to_import(&region, now, 9, false).unwrap().voids[0].before, now);
+    }
 }
 
 #[test]

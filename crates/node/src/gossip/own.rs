@@ -110,7 +110,7 @@ impl Driver {
             own.map(|q| (RegionKey::Quarantine(q.account, q.id.clone()), q.encode_to_vec().into()));
         let mut writes: Vec<_> = writes.collect();
         for account in view.region.accounts() {
-            let voids = view.region.voids_of(account);
+            let voids = view.region.voids_of(account, self.platform.wall().0);
             writes.extend(
                 voids.map(|v| (RegionKey::Void(account, v.role.clone()), v.encode_to_vec().into())),
             );

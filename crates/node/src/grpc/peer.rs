@@ -51,7 +51,7 @@ const FORWARD_MAX: Duration = Duration::from_secs(10);
 /// Raft messages of one peer that are answered at once. Past it the stream waits.
 const RAFT_AT_ONCE: usize = 1_024;
 
-async fn answer(core: Arc<Core>, from: Option<NodeId>, request: RaftRequest) -> RaftResponse {
+async fn answer(core: Arc<Core>, from: NodeId, request: RaftRequest) -> RaftResponse {
     let number = GroupId(request.group);
     let result = match core.group(number) {
         Some(_) if !votes(&core, from, number) => {
@@ -105,9 +105,10 @@ impl PeerHandler {
     }
 }
 
-/// The node at the other end: what its certificate says, where there is one.
-fn certified<T>(request: &Request<T>) -> Option<NodeId> {
-    request.extensions().get::<PeerIdentity>().and_then(|i| i.node)
+/// The node at the other end: what its certificate says.
+fn certified<T>(request: &Request<T>) -> Result<NodeId, Status> {
+    let node = request.extensions().get::<PeerIdentity>().and_then(|i| i.node);
+    node.ok_or_else(|| Status::unauthenticated("only nodes come in here"))
 }
 
 /// What a peer may do here, by the directory as this node knows it, or before there is one by the settings.
@@ -127,9 +128,7 @@ fn standing(core: &Core, view: &View, peer: NodeId) -> Standing {
 }
 
 /// Whether a peer votes in a group.
-fn votes(core: &Core, peer: Option<NodeId>, group: GroupId) -> bool {
-    // Without TLS, in the simulator, everybody is believed.
-    let Some(peer) = peer else { return true };
+fn votes(core: &Core, peer: NodeId, group: GroupId) -> bool {
     let view = core.views.load();
     match view.directory.placement(group) {
         Some(placement) => placement.speakers().any(|n| n == peer.0),
@@ -138,10 +137,10 @@ fn votes(core: &Core, peer: Option<NodeId>, group: GroupId) -> bool {
 }
 
 /// Refuses whoever holds a certificate but is no member any more.
-fn check_member<T>(core: &Core, request: &Request<T>) -> Result<Option<NodeId>, Status> {
-    let Some(peer) = certified(request) else { return Ok(None) };
+fn check_member<T>(core: &Core, request: &Request<T>) -> Result<NodeId, Status> {
+    let peer = certified(request)?;
     if standing(core, &core.views.load(), peer).member {
-        return Ok(Some(peer));
+        return Ok(peer);
     }
     Err(Status::permission_denied(format!("{peer} is not a member of this cluster")))
 }
@@ -158,13 +157,12 @@ fn check_not_evicted(core: &Core, peer: NodeId) -> Result<(), Status> {
 }
 
 /// Whether a peer is trusted to have verified who the clients of a group are.
-fn speaks_for_clients(core: &Core, peer: Option<NodeId>, group: GroupId) -> bool {
-    let Some(peer) = peer else { return true };
+fn speaks_for_clients(core: &Core, peer: NodeId, group: GroupId) -> bool {
     let view = core.views.load();
     // Only voters of this group and of the directory hold that version back: nobody else opens the older way.
     let versions = [group, GroupId::DIRECTORY].map(|group| upgrade::version_of(&view, group));
     if versions.iter().all(|version| *version >= CALLS_ARE_CARRIED) {
-        return votes(core, Some(peer), group);
+        return votes(core, peer, group);
     }
     // Voters of older builds bring commands to other groups than theirs.
     view.directory.placements().any(|p| p.speakers().any(|n| n == peer.0))
@@ -175,31 +173,33 @@ fn speaks_for_clients(core: &Core, peer: Option<NodeId>, group: GroupId) -> bool
 /// only its voters speak: they verified who calls, and are trusted with that group.
 fn check_speaker(
     core: &Core,
-    peer: Option<NodeId>,
+    peer: NodeId,
     group: GroupId,
     envelope: &Bytes,
 ) -> Result<(), Status> {
     let read = Envelope::from_bytes(envelope)
         .map_err(|e| Status::invalid_argument(format!("the command can't be read: {e}")))?;
-    match (&read.command, peer) {
-        (Some(Command::AnnounceNode(said)), Some(peer)) if said.node == peer.0 => return Ok(()),
-        (Some(Command::AnnounceNode(_)), Some(_)) => {
+    match &read.command {
+        Some(Command::AnnounceNode(said)) if said.node == peer.0 => return Ok(()),
+        Some(Command::AnnounceNode(_)) => {
             return Err(Status::permission_denied("a node speaks for itself alone"));
         }
         // Whoever an evicted node asks to be taken in again hands that on.
-        (Some(Command::ChangeMembership(c)), _) if matches!(c.change, Some(Change::Readmit(_))) => {
+        Some(Command::ChangeMembership(c)) if matches!(c.change, Some(Change::Readmit(_))) => {
             return Ok(());
         }
         // All that it says this node has promised itself.
-        (Some(Command::RecoverGroups(said)), _) if core.recoveries.has_closed(&said.groups) => {
+        Some(Command::RecoverGroups(said))
+            if core.recoveries.has_closed(&core.views.load(), said) =>
+        {
             return Ok(());
         }
         _ => {}
     }
     let system = read.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
     let of_its_own = || concerned(core, &read).is_some_and(|group| votes(core, peer, group));
-    let of_itself = || match (peer, &read.command) {
-        (Some(peer), Some(Command::AddSigningKey(key))) => peer.0 == key.node,
+    let of_itself = || match &read.command {
+        Some(Command::AddSigningKey(key)) => peer.0 == key.node,
         _ => false,
     };
     if !system && !speaks_for_clients(core, peer, group) {
@@ -257,7 +257,7 @@ impl PeerHandler {
         &self,
         request: Request<Streaming<GossipRequest>>,
     ) -> Result<Response<Answers<GossipResponse>>, Status> {
-        let identity = certified(&request);
+        let identity = certified(&request)?;
         let cluster = cluster_of(request.metadata());
         let core = Arc::clone(&self.core);
         let mut frames = request.into_inner();
@@ -272,7 +272,7 @@ impl PeerHandler {
                 core.config.cluster, hello.cluster
             )));
         }
-        if identity.is_some_and(|node| node != from) {
+        if identity != from {
             return Err(Status::permission_denied(format!(
                 "the certificate is not that of {from}"
             )));
@@ -430,9 +430,9 @@ impl PeerHandler {
         &self,
         request: Request<ComeBackRequest>,
     ) -> Result<Response<ComeBackResponse>, Status> {
-        let identity = certified(&request);
+        let identity = certified(&request)?;
         let request = request.into_inner();
-        if identity.is_some_and(|node| node.0 != request.node) {
+        if identity.0 != request.node {
             let message = format!("the certificate is not that of n{}", request.node);
             return Err(Status::permission_denied(message));
         }
@@ -445,7 +445,7 @@ impl PeerHandler {
     ) -> Result<Response<IntroduceResponse>, Status> {
         let caller = check_member(&self.core, &request)?;
         let request = request.into_inner();
-        if caller.is_some_and(|node| node.0 != request.node) {
+        if caller.0 != request.node {
             return Err(Status::permission_denied("a node speaks for itself alone"));
         }
         admission::answer(&self.core, request).await.map(Response::new)
@@ -457,7 +457,7 @@ impl PeerHandler {
     ) -> Result<Response<RememberResponse>, Status> {
         let caller = check_member(&self.core, &request)?;
         let request = request.into_inner();
-        if caller.is_some_and(|node| node.0 != request.node) {
+        if caller.0 != request.node {
             return Err(Status::permission_denied("a node speaks for itself alone"));
         }
         Ok(Response::new(marks::answer(&self.core, request)))

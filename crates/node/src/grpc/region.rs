@@ -216,12 +216,12 @@ impl QuarantineHandler {
         let (account, void) =
             void_sessions(&view, &caller, &request.role_arn, before, now).map_err(refuse)?;
         let role = void.role.clone();
-        if void.before > view.region.void_before(account.as_u64(), &role) {
+        if void.before > view.region.void_before(account.as_u64(), &role, now.0) {
             let key = RegionKey::Void(account.as_u64(), role.clone());
             let value = void.encode_to_vec().into();
             core.region_lane.append(vec![(key, value)]).await.map_err(refuse)?;
         }
-        let holds = core.views.load().region.void_before(account.as_u64(), &role);
+        let holds = core.views.load().region.void_before(account.as_u64(), &role, now.0);
         let issued_before = Some(wire::timestamp(UnixMillis(holds)));
         Ok(Response::new(VoidSessionsResponse { issued_before }))
     }

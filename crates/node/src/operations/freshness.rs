@@ -3,6 +3,7 @@
 use core::ops::Deref;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use tidegate_model::region::LastUses;
 use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, GroupId, Scope};
 use tidegate_service::{Caller, Reason, ServiceError, Token, View};
@@ -91,6 +92,11 @@ impl Seen {
     pub(crate) fn present(core: &Core) -> Self {
         let fresh = core.gossip.freshness.load_full();
         Self { fresh, view: core.views.load() }
+    }
+
+    /// The last uses, judged by this node's clock.
+    pub(crate) fn uses(&self, core: &Core) -> LastUses<'_> {
+        self.view.region.uses(core.platform.wall().0)
     }
 
     /// How stale it may be now: `None` while the home of one of the groups was never heard.

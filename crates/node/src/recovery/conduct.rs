@@ -359,6 +359,12 @@ async fn level(
         if let Some(gone) = reached.difference(&now.reached).next() {
             return Err(not_ready(format!("n{gone} does not answer any more; ask again")));
         }
+        let is_forked = now.said.values().flat_map(Said::values).any(|state| state.fork > 0);
+        if let Some(back) = now.reached.difference(reached).next().filter(|_| is_forked) {
+            return Err(not_ready(format!(
+                "n{back} is back, perhaps with the other history: stop it, and ask again"
+            )));
+        }
         let mut behind = None;
         for plan in plans.iter_mut() {
             let none = Said::new();

@@ -27,11 +27,10 @@ impl Signed {
     }
 }
 
-/// Reads an order; why it is none, for people.
-pub(crate) fn read(
+/// Reads an order that the recovery key has signed for this cluster, however long ago.
+pub(crate) fn verify(
     key: &[u8; PUBLIC_KEY_BYTES],
     cluster: &str,
-    now: UnixMillis,
     signed: &Signed,
 ) -> Result<RecoveryOrder, String> {
     if !signed.is_there() {
@@ -45,6 +44,17 @@ pub(crate) fn read(
     if order.cluster_id != cluster {
         return Err("the order is for another cluster".to_owned());
     }
+    Ok(order)
+}
+
+/// Reads an order that is good now; why it is none, for people.
+pub(crate) fn read(
+    key: &[u8; PUBLIC_KEY_BYTES],
+    cluster: &str,
+    now: UnixMillis,
+    signed: &Signed,
+) -> Result<RecoveryOrder, String> {
+    let order = verify(key, cluster, signed)?;
     if order.not_after_ms < now.0 {
         return Err("the order is over, by its clock; ask again".to_owned());
     }

@@ -78,7 +78,7 @@ pub(crate) async fn answer(
         } else if let Err(why) = allowed(core, step, named, &signed) {
             why
         } else {
-            take(core, step, named).await?
+            take(core, step, named, &signed).await?
         };
         groups.push(RecoveryState { refusal, ..look(core, GroupId(named.group))? });
     }
@@ -154,7 +154,12 @@ fn look(core: &Core, group: GroupId) -> Result<RecoveryState, Status> {
 }
 
 /// Carries out a step for one group. Gives why not, or nothing.
-async fn take(core: &Core, step: RecoveryStep, named: &RecoverGroup) -> Result<String, Status> {
+async fn take(
+    core: &Core,
+    step: RecoveryStep,
+    named: &RecoverGroup,
+    signed: &Signed,
+) -> Result<String, Status> {
     let group = GroupId(named.group);
     let view = core.views.load();
     let Some(placement) = view.directory.placement(group) else {
@@ -173,7 +178,7 @@ async fn take(core: &Core, step: RecoveryStep, named: &RecoverGroup) -> Result<S
             }
             harvest(core, group, generation, named).await
         }
-        RecoveryStep::Close => close(core, group, generation, row, named).await,
+        RecoveryStep::Close => close(core, group, generation, row, named, signed).await,
         RecoveryStep::Open => open(core, group, row, named).await,
         RecoveryStep::Look | RecoveryStep::Unspecified => Ok(String::new()),
     }
@@ -238,9 +243,14 @@ async fn close(
     generation: u32,
     row: Option<Row>,
     named: &RecoverGroup,
+    signed: &Signed,
 ) -> Result<String, Status> {
+    let Signed { order, signature: order_signature } = signed.clone();
     let known = row.as_ref().filter(|row| row.phase >= phase::CLOSED);
-    if known.is_some_and(|row| row.ended == named.ended && row.seed == named.seed) {
+    if let Some(row) = known.filter(|row| row.ended == named.ended && row.seed == named.seed) {
+        // The operator asks again, perhaps for other voters.
+        let row = Row { order, order_signature, ..row.clone() };
+        core.recoveries.write(&core.store, group, row).await.map_err(internal)?;
         return Ok(String::new());
     }
     if known.is_some_and(|row| row.phase >= phase::OPEN) {
@@ -258,7 +268,8 @@ async fn close(
         return Ok(format!("{} has {origin} up to {here}, and the base is {base}", core.me));
     }
     let ended = named.ended.clone();
-    let row = Row { phase: phase::CLOSED, generation, ended, seed: named.seed };
+    let row =
+        Row { phase: phase::CLOSED, generation, ended, seed: named.seed, order, order_signature };
     core.recoveries.write(&core.store, group, row).await.map_err(internal)?;
     if named.seed != core.me.0 {
         // What it held is in the records, here and at everybody who promised.

@@ -102,7 +102,11 @@ impl Accesses {
                     continue;
                 }
                 let cell = access_cell(entity, service, action);
-                let known = view.region.last_used(used.account, &cell).map_or(0, |u| u.minute);
+                let known = view
+                    .region
+                    .uses(minute.saturating_mul(60_000))
+                    .last_used(used.account, &cell)
+                    .map_or(0, |u| u.minute);
                 if minute < known.saturating_add(WRITE_AFTER_MINUTES) {
                     continue;
                 }

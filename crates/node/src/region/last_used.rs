@@ -83,7 +83,11 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         let view = core.views.load();
         let write = |(cell, used): (String, Use)| {
-            let known = view.region.last_used(used.account, &cell).map_or(0, |u| u.minute);
+            let known = view
+                .region
+                .uses(core.platform.wall().0)
+                .last_used(used.account, &cell)
+                .map_or(0, |u| u.minute);
             let (minute, region) = (used.minute, core.region.to_string());
             let value = LastUsed { minute, region, service: used.service };
             // Only what moves the maximum up: another node may have told of a later use.

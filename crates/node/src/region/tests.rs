@@ -131,8 +131,8 @@ async fn what_is_over_leaves_store_and_view() {
         .unwrap();
     rig.lane.sweep().unwrap();
     assert_eq!(ids(&rig.views.load()), ["ended"]);
-    assert!(rig.views.load().region.last_used(ACCOUNT, "AKIAOLD").is_none());
-    assert!(rig.views.load().region.last_used(ACCOUNT, "AKIANEW").is_some());
+    assert!(rig.views.load().region.uses(u64::MAX).last_used(ACCOUNT, "AKIAOLD").is_none());
+    assert!(rig.views.load().region.uses(u64::MAX).last_used(ACCOUNT, "AKIANEW").is_some());
     let incarnation = rig.lane.incarnation().await;
     let page = rig.store.page(Origin::Node { node: ME, incarnation }, 0, usize::MAX).unwrap();
     assert_eq!((page.records.len(), page.upto), (2, 1), "the position stays");

@@ -393,6 +393,12 @@ pub struct ComeBackResponse {
     /// The generation of the directory that says so: the greatest counts.
     #[prost(uint32, tag = "3")]
     pub generation: u32,
+    /// The order of the last recovery of the directory that the called node took part in.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub order: ::prost::bytes::Bytes,
+    /// Its signature by the recovery key.
+    #[prost(bytes = "bytes", tag = "5")]
+    pub order_signature: ::prost::bytes::Bytes,
 }
 /// The position of an origin.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -115,7 +115,7 @@ pub fn instance_credentials(
         entity: role.id.clone(),
         name: found.value.name.clone(),
         issued: now.0,
-        good_from: good_from(view, state, &role.id),
+        good_from: good_from(view, state, &role.id, now),
         expires: now.0 + u64::from(seconds) * 1000,
         policies: None,
         lineage: Vec::new(),

@@ -386,6 +386,9 @@ impl Cluster {
 
     /// Sees to what hosts have said, and starts again who is due.
     pub fn tend(&mut self, sim: &mut Sim<'_>) {
+        if !self.is_whole() {
+            self.mended = sim.elapsed();
+        }
         let alerts = core::mem::take(&mut *self.alerts.lock());
         for (node, alert) in alerts {
             match alert {

@@ -8,17 +8,17 @@ use crate::{
 };
 
 /// In this time the others have heard how far a store is.
-const HEARD: Duration = Duration::from_secs(3);
+pub(crate) const HEARD: Duration = Duration::from_secs(3);
 
 /// The data folder of a node.
-fn folder(cluster: &Cluster, node: u64) -> PathBuf {
+pub(crate) fn folder(cluster: &Cluster, node: u64) -> PathBuf {
     let mut data = PathBuf::new();
     cluster.configure(node, |settings| data = settings["data"].as_str().unwrap().into());
     data
 }
 
 /// Copies a folder without folders in it, in the place of whatever is there.
-fn copy(from: &PathBuf, to: &PathBuf) {
+pub(crate) fn copy(from: &PathBuf, to: &PathBuf) {
     let _there_may_be_none = fs::remove_dir_all(to);
     fs::create_dir_all(to).unwrap();
     for file in fs::read_dir(from).unwrap() {

@@ -71,6 +71,11 @@ pub(crate) fn while_frozen(file_system: &Mounted, work: impl FnOnce()) {
     work();
 }
 
+/// Lets a file system fail as ext4 does after an error of its disk: it takes no write any more.
+pub(crate) fn abort(file_system: &Mounted) {
+    run("mount", &["-o", "remount,abort", text(&file_system.at)]).unwrap();
+}
+
 /// Copies an image, holes as holes.
 pub(crate) fn copy(from: &Path, to: &Path) {
     run("cp", &["--sparse=always", text(from), text(to)]).unwrap();

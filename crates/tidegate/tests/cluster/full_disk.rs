@@ -28,7 +28,7 @@ const MIB: u64 = 1 << 20;
 const LEFT: u64 = 8 * MIB;
 
 /// Fills the file system until `left` bytes are left.
-fn fill(at: &Path, left: u64) {
+pub(crate) fn fill(at: &Path, left: u64) {
     let room = fs4::available_space(at).unwrap();
     let file = fs::File::create(at.join("ballast")).unwrap();
     fs4::fs_std::FileExt::allocate(&file, room.saturating_sub(left)).unwrap();

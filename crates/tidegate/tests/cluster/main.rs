@@ -2,7 +2,7 @@
 //! afterwards. One cluster runs at a time.
 //!
 //! The long forms: `TIDEGATE_KILL_ROUNDS=20` for `kill_nine`, `TIDEGATE_POWER_ROUNDS=10` for `power_cut`, `TIDEGATE_CUT_SECONDS=600`
-//! for `alone`.
+//! for `alone`, `TIDEGATE_MISTAKE_SEED=7` for another order of `mistakes`.
 
 #![expect(
     clippy::unwrap_used,
@@ -22,11 +22,13 @@ mod cut_off;
 mod disk;
 mod doctor;
 mod forgotten;
+mod forks;
 mod full_disk;
 mod harness;
 mod join;
 mod kill_nine;
 mod membership;
+mod mistakes;
 mod moves;
 mod one_trace;
 mod power_cut;

@@ -10,7 +10,7 @@ use std::{
 use tidegate_client::reason;
 use tidegate_proto::cluster::v1::{DescribeNodeRequest, DescribeNodeResponse};
 
-use crate::harness::{Cluster, call, create, eventually, status, tidegate, users};
+use crate::harness::{Cluster, call, create, eventually, tidegate, users};
 
 const DESCRIBE_NODE: &str = "/tidegate.cluster.v1.ClusterService/DescribeNode";
 /// How many users each part of a story makes.
@@ -18,12 +18,12 @@ const USERS: usize = 10;
 /// In this time two nodes would have elected a leader.
 const LONG_ENOUGH: Duration = Duration::from_secs(4);
 /// In this time after a node with the lost writes is back the doctor names the loss.
-const NAMED_WITHIN: Duration = Duration::from_secs(10);
+pub(crate) const NAMED_WITHIN: Duration = Duration::from_secs(10);
 /// A write that takes longer is taken for refused.
 const WRITE_MAX: Duration = Duration::from_secs(2);
 
 /// Puts an empty disk in the place of a node's own.
-fn replace_disk(cluster: &Cluster, node: u64) {
+pub(crate) fn replace_disk(cluster: &Cluster, node: u64) {
     let mut data = PathBuf::new();
     cluster.configure(node, |settings| data = settings["data"].as_str().unwrap().into());
     fs::remove_dir_all(&data).unwrap();
@@ -45,7 +45,7 @@ pub(crate) async fn write(cluster: &Cluster, at: u64, prefix: &str) -> BTreeSet<
 }
 
 /// None of these nodes takes a write.
-async fn no_write(cluster: &Cluster, nodes: &[u64]) {
+pub(crate) async fn no_write(cluster: &Cluster, nodes: &[u64]) {
     for node in nodes {
         let Some(client) = cluster.profile.connect(*node).await else { continue };
         // A node without a quorum may wait for one.
@@ -125,25 +125,8 @@ async fn founders_whose_disks_are_lost_found_no_second_cluster() {
     assert_eq!(reason(&refused), ("NOT_READY".to_owned(), true), "{refused:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_node_with_another_cluster_key_does_not_start() {
-    let mut cluster = Cluster::running().await;
-    cluster.kill_nine(5);
-    let path = cluster.path().join("other.key");
-    fs::write(&path, "5a".repeat(32)).unwrap();
-    let other = path.to_str().unwrap().to_owned();
-    cluster.configure(5, |settings| {
-        settings.insert("cluster_key".to_owned(), toml::Value::String(other));
-    });
-    cluster.start(5);
-    assert!(!cluster.serves_unless_it_ends(5).await);
-    let log = fs::read_to_string(cluster.log(5)).unwrap();
-    assert!(log.contains("was written with another one"), "{log}");
-    assert!(status(&cluster.profile, 1).await.is_some());
-}
-
 /// What the doctor calls bad, one finding a line.
-fn bad(cluster: &Cluster) -> String {
+pub(crate) fn bad(cluster: &Cluster) -> String {
     let mut doctor = tidegate();
     doctor.args(["doctor", "-o", "json", "--profile"]).arg(cluster.path().join("profile.toml"));
     let said: serde_json::Value =

@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 use tidegate_model::{
     AccountState, EntityKind, ResourceKind,
-    region::{LastUsed, RegionState, access_cell},
+    region::{LastUsed, LastUses, access_cell},
     resource::{AccessReport, Body, Change, ReportKind, Resource},
 };
 use tidegate_policy::{UnixMillis, catalogue, grants_service};
@@ -89,23 +89,23 @@ fn merged(mut fields: Fields, more: &Fields) -> Fields {
 
 /// Who of these used a service last, and how many did at all.
 fn last_of<'a>(
-    region: &'a RegionState,
+    uses: LastUses<'a>,
     account: u64,
     who: &'a [Who],
     cell: impl Fn(&Who) -> String,
 ) -> (Option<(&'a Who, &'a Arc<LastUsed>)>, usize) {
-    let uses = who.iter().filter_map(|w| Some((w, region.last_used(account, &cell(w))?)));
+    let uses = who.iter().filter_map(|w| Some((w, uses.last_used(account, &cell(w))?)));
     let uses: Vec<_> = uses.collect();
     let count = uses.len();
     (uses.into_iter().max_by_key(|(_, used)| used.minute), count)
 }
 
 /// The actions of a service that some of these used, each with who did so last.
-fn actions(region: &RegionState, account: u64, who: &[Who], service: &str) -> Vec<Value> {
+fn actions(uses: LastUses<'_>, account: u64, who: &[Who], service: &str) -> Vec<Value> {
     let mut last: BTreeMap<&str, (&Who, &Arc<LastUsed>)> = BTreeMap::new();
     for one in who {
         let prefix = format!("{}:", access_cell(&one.id, service, None));
-        let cells = region
+        let cells = uses
             .last_uses(account)
             .filter_map(|(cell, used)| cell.strip_prefix(&prefix).map(|action| (action, used)));
         for (action, used) in cells {
@@ -139,10 +139,11 @@ pub(super) async fn get(call: &Call<'_>) -> Outcome {
         .iter()
         .filter(|s| documents.iter().any(|d| grants_service(d, s.prefix)));
     let items = granted.map(|service| {
-        let (last, count) =
-            last_of(&seen.region, number, &who, |w| access_cell(&w.id, service.prefix, None));
+        let (last, count) = last_of(seen.uses(call.core), number, &who, |w| {
+            access_cell(&w.id, service.prefix, None)
+        });
         let tracked = if by_action {
-            actions(&seen.region, number, &who, service.prefix)
+            actions(seen.uses(call.core), number, &who, service.prefix)
         } else {
             Vec::new()
         };
@@ -184,7 +185,7 @@ pub(super) async fn get_with_entities(call: &Call<'_>) -> Outcome {
     who.sort_by(|a, b| a.arn.cmp(&b.arn));
     let items = who.iter().map(|w| {
         let cell = access_cell(&w.id, service.prefix, None);
-        let used = seen.region.last_used(account.id().as_u64(), &cell);
+        let used = seen.uses(call.core).last_used(account.id().as_u64(), &cell);
         let info = Fields::new()
             .with("Arn", &*w.arn)
             .with("Name", &*w.name)
@@ -266,10 +267,10 @@ struct Service<'a> {
     entities: usize,
 }
 
-fn services<'a>(seen: &'a Seen, accounts: &[u64]) -> BTreeMap<&'a str, Service<'a>> {
+fn services<'a>(uses: LastUses<'a>, accounts: &[u64]) -> BTreeMap<&'a str, Service<'a>> {
     let mut services: BTreeMap<&str, Service<'_>> = BTreeMap::new();
     for account in accounts {
-        for (cell, used) in seen.region.last_uses(*account) {
+        for (cell, used) in uses.last_uses(*account) {
             // Keys and roles have cells of their own; so have actions.
             let Some((_, what)) = cell.split_once('/').filter(|(_, what)| !what.contains(':'))
             else {
@@ -298,7 +299,7 @@ pub(super) async fn get_organization(call: &Call<'_>) -> Outcome {
         let output = head(resource).with("JobStatus", "FAILED").with("ErrorDetails", error);
         return call.seen(&seen, output);
     };
-    let used = services(&seen, &accounts);
+    let used = services(seen.uses(call.core), &accounts);
     let root = organization::root_path(&seen);
     let known: Vec<_> = catalogue::services().iter().collect();
     let number = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use tidegate_model::{AccountState, EntityKind, PolicyState, region::RegionState};
+use tidegate_model::{AccountState, EntityKind, PolicyState, region::LastUses};
 use tidegate_policy::aws_managed;
 use tidegate_query::{Fields, Value};
 
@@ -40,11 +40,11 @@ fn group(account: &AccountState, g: &tidegate_model::record::Group) -> Fields {
         .with("AttachedManagedPolicies", attached(account, EntityKind::Group, &g.name))
 }
 
-fn role(region: &RegionState, account: &AccountState, r: &tidegate_model::record::Role) -> Fields {
+fn role(uses: LastUses<'_>, account: &AccountState, r: &tidegate_model::record::Role) -> Fields {
     let profiles: Value =
         instance_profiles::of_role(account, &r.name).map(|(_, profile)| profile).collect();
     shapes::role_extras(shapes::bare_role(account, r), r)
-        .with("RoleLastUsed", shapes::role_last_used(region, account, &r.id))
+        .with("RoleLastUsed", shapes::role_last_used(uses, account, &r.id))
         .with("InstanceProfileList", profiles)
         .with("RolePolicyList", inline(account, EntityKind::Role, &r.name))
         .with("AttachedManagedPolicies", attached(account, EntityKind::Role, &r.name))
@@ -59,7 +59,7 @@ fn policy(account: &AccountState, p: &PolicyState) -> Fields {
 
 /// Everything in the order of the lists, each with the number of its list.
 fn everything(
-    region: &RegionState,
+    uses: LastUses<'_>,
     account: &AccountState,
     wanted: &[String],
 ) -> Vec<(String, (usize, Fields))> {
@@ -75,7 +75,7 @@ fn everything(
         account.groups().for_each(|g| add(1, &g.value.name, group(account, &g.value)));
     }
     if wants("Role") {
-        account.roles().for_each(|r| add(2, &r.value.name, role(region, account, &r.value)));
+        account.roles().for_each(|r| add(2, &r.value.name, role(uses, account, &r.value)));
     }
     if wants("LocalManagedPolicy") {
         account.policies().for_each(|p| add(3, &p.meta.name, policy(account, p)));
@@ -97,7 +97,7 @@ fn everything(
 
 pub(super) async fn get(call: &Call<'_>) -> Outcome {
     let (seen, account) = call.read(Subject::Account).await?;
-    let all = everything(&seen.region, &account, &call.input.texts("Filter"));
+    let all = everything(seen.uses(call.core), &account, &call.input.texts("Filter"));
     let (page, mut output) = call.items(all.into_iter())?;
     for (n, list) in LISTS.into_iter().enumerate() {
         let of = page.iter().filter(|(list, _)| *list == n).map(|(_, fields)| fields.clone());

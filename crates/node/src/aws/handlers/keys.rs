@@ -71,7 +71,7 @@ pub(super) async fn last_used(call: &Call<'_>) -> Outcome {
         Refusal::new(Code::NoSuchEntity, message)
     })?;
     let name = account.user(&user).map_or(user, |u| u.value.name.clone());
-    let used = seen.region.last_used(account.id().as_u64(), &id);
+    let used = seen.uses(call.core).last_used(account.id().as_u64(), &id);
     let word = |text: Option<&str>| text.unwrap_or("N/A").to_owned();
     let fields = Fields::new()
         .with_some("LastUsedDate", used.map(|u| UnixMillis(u.minute.saturating_mul(60_000))))

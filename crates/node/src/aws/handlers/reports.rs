@@ -5,7 +5,7 @@
 use tidegate_model::{
     AccountState, ResourceKind,
     record::AccessKey,
-    region::RegionState,
+    region::LastUses,
     resource::{Body, Change, CredentialReport, LoginProfile, PasswordPolicy, Resource},
 };
 use tidegate_policy::UnixMillis;
@@ -39,10 +39,10 @@ fn flag(yes: bool) -> String {
 }
 
 /// The five columns of a key.
-fn key(account: &AccountState, region: &RegionState, key: Option<&AccessKey>) -> [String; 5] {
+fn key(account: &AccountState, uses: LastUses<'_>, key: Option<&AccessKey>) -> [String; 5] {
     let none = || NONE.to_owned();
     let Some(key) = key else { return [flag(false), none(), none(), none(), none()] };
-    let used = match region.last_used(account.id().as_u64(), &key.id) {
+    let used = match uses.last_used(account.id().as_u64(), &key.id) {
         Some(used) => [time(used.minute * 60_000), used.region.clone(), used.service.clone()],
         None => [none(), none(), none()],
     };
@@ -71,7 +71,7 @@ fn password(login: Option<&LoginProfile>, policy: Option<&PasswordPolicy>) -> [S
 /// One line of the report.
 fn line(
     account: &AccountState,
-    region: &RegionState,
+    uses: LastUses<'_>,
     (name, arn, created): (&str, &str, u64),
     user: &str,
     password: [String; 4],
@@ -80,8 +80,8 @@ fn line(
     columns.extend(password);
     columns.push(flag(account.mfa_devices_of(user).next().is_some()));
     let mut keys = account.access_keys(user);
-    columns.extend(key(account, region, keys.next().map(|k| &**k)));
-    columns.extend(key(account, region, keys.next().map(|k| &**k)));
+    columns.extend(key(account, uses, keys.next().map(|k| &**k)));
+    columns.extend(key(account, uses, keys.next().map(|k| &**k)));
     let mut certificates = account.held(ResourceKind::SigningCertificate, user);
     columns.extend(certificate(certificates.next().map(|r| &r.value)));
     columns.extend(certificate(certificates.next().map(|r| &r.value)));
@@ -98,13 +98,13 @@ fn quoted(text: &str) -> String {
 }
 
 /// The report on an account.
-fn report(account: &AccountState, region: &RegionState) -> String {
+fn report(account: &AccountState, uses: LastUses<'_>) -> String {
     let policy = passwords::policy(account);
     let created = account.account().map(|a| a.created).unwrap_or_default();
     let root = account.root_arn();
     let none = [UNSUPPORTED, UNKNOWN, UNSUPPORTED, UNSUPPORTED].map(ToOwned::to_owned);
     let mut lines = vec![COLUMNS.to_owned()];
-    lines.push(line(account, region, ("<root_account>", &root, created), "", none));
+    lines.push(line(account, uses, ("<root_account>", &root, created), "", none));
     for user in account.users() {
         let (name, path) = (&user.value.name, &user.value.path);
         let login = account.resource(ResourceKind::LoginProfile, name);
@@ -114,7 +114,7 @@ fn report(account: &AccountState, region: &RegionState) -> String {
         });
         let arn = quoted(&account.arn(tidegate_model::EntityKind::User, path, name));
         let of = (&*quoted(name), &*arn, user.value.created);
-        lines.push(line(account, region, of, name, password(login, policy)));
+        lines.push(line(account, uses, of, name, password(login, policy)));
     }
     lines.join("\n")
 }
@@ -163,7 +163,7 @@ pub(super) async fn get(call: &Call<'_>) -> Outcome {
         }
     }
     let output = Fields::new()
-        .with("Content", report(&account, &seen.region).into_bytes())
+        .with("Content", report(&account, seen.uses(call.core)).into_bytes())
         .with("ReportFormat", "text/csv")
         .with("GeneratedTime", now);
     call.seen(&seen, output)

@@ -47,7 +47,7 @@ pub(super) async fn get(call: &Call<'_>) -> Outcome {
     let name = call.text("RoleName");
     let (seen, account) = call.read(Subject::Role(&name)).await?;
     let role = account.role(&name).ok_or_else(|| no_such("role", &name))?;
-    let used = shapes::role_last_used(&seen.region, &account, &role.value.id);
+    let used = shapes::role_last_used(seen.uses(call.core), &account, &role.value.id);
     let shown = shapes::role(&account, &shown_role(&seen, &role.value));
     call.seen(&seen, Fields::new().with("Role", shown.with("RoleLastUsed", used)))
 }

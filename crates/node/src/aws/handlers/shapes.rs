@@ -1,6 +1,6 @@
 //! Entities as AWS's answers have them.
 
-use tidegate_model::{AccountState, EntityKind, PolicyState, record, region::RegionState};
+use tidegate_model::{AccountState, EntityKind, PolicyState, record, region::LastUses};
 use tidegate_policy::{Arn, UnixMillis, aws_managed, parse_date};
 use tidegate_query::{Fields, Value};
 use tidegate_service::shown_trust;
@@ -102,8 +102,8 @@ pub(super) fn role_extras(fields: Fields, r: &record::Role) -> Fields {
 }
 
 /// When a role was used last, as far as this view knows. Empty: never.
-pub(super) fn role_last_used(region: &RegionState, account: &AccountState, id: &str) -> Fields {
-    let used = region.last_used(account.id().as_u64(), id);
+pub(super) fn role_last_used(uses: LastUses<'_>, account: &AccountState, id: &str) -> Fields {
+    let used = uses.last_used(account.id().as_u64(), id);
     Fields::new()
         .with_some("LastUsedDate", used.map(|u| UnixMillis(u.minute.saturating_mul(60_000))))
         .with_some("Region", used.map(|u| u.region.as_str()))

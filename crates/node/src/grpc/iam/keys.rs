@@ -89,7 +89,7 @@ impl IamHandler {
         .await?;
         let name = own_name(&caller, &r.user_name);
         let items = account.access_keys(&name).map(|k| {
-            let last_used = last_used(&view, &account, &k.id);
+            let last_used = last_used(view.uses(&self.0), &account, &k.id);
             (k.id.clone(), pb::AccessKey { last_used, ..access_key(k) })
         });
         let (access_keys, next_page_token) =

@@ -52,7 +52,7 @@ impl IamHandler {
         let found = account.role(&r.role_name).ok_or_else(|| no_such("role", &r.role_name))?;
         Ok(Response::new(pb::GetRoleResponse {
             role: Some(pb::Role {
-                last_used: last_used(&view, &account, &found.value.id),
+                last_used: last_used(view.uses(&self.0), &account, &found.value.id),
                 ..role(&account, &shown_role(&view, &found.value), found.revision)
             }),
             evidence: evidence(&self.0, &caller, &view)?,

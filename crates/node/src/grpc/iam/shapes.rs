@@ -1,6 +1,7 @@
 //! Entities as the wire has them.
 
-use tidegate_service::{View, shown_trust};
+use tidegate_model::region::LastUses;
+use tidegate_service::shown_trust;
 
 use super::{
     AccountState, EntityKind, PolicyState, Status, UnixMillis, aws_managed, invalid, pb, record,
@@ -66,8 +67,12 @@ pub(super) fn role(account: &AccountState, r: &record::Role, revision: u64) -> p
 }
 
 /// When an access key or role was used last, as a view has it.
-pub(super) fn last_used(view: &View, account: &AccountState, cell: &str) -> Option<pb::LastUsed> {
-    let used = view.region.last_used(account.id().as_u64(), cell)?;
+pub(super) fn last_used(
+    uses: LastUses<'_>,
+    account: &AccountState,
+    cell: &str,
+) -> Option<pb::LastUsed> {
+    let used = uses.last_used(account.id().as_u64(), cell)?;
     Some(pb::LastUsed {
         date: Some(created(used.minute.saturating_mul(60_000))),
         region: used.region.clone(),
