@@ -1,5 +1,7 @@
 //! Answers to the messages of other voters.
 
+use std::sync::OnceLock;
+
 use bytes::Bytes;
 use openraft::{
     Raft, Snapshot,
@@ -70,11 +72,19 @@ pub(crate) struct Server {
     store: NodeStore,
     history: SharedHistory,
     receiving: Mutex<Receiving>,
+    /// The leader's committed index when the first entries of this run came.
+    pub(crate) committed_at_first: OnceLock<u64>,
 }
 
 impl Server {
     pub(crate) fn new(raft: Raft<Types, Driver>, store: NodeStore, history: SharedHistory) -> Self {
-        Self { raft, store, history, receiving: Mutex::default() }
+        Self {
+            raft,
+            store,
+            history,
+            receiving: Mutex::default(),
+            committed_at_first: OnceLock::new(),
+        }
     }
 
     pub(crate) async fn handle(&self, kind: u32, body: Bytes) -> Result<Bytes, ServeError> {
@@ -120,6 +130,9 @@ impl Server {
         self.check_history(w.history.as_ref())?;
         let ids = prev_log_id.iter().chain(entries.iter().map(|entry| &entry.log_id));
         self.check_ids(w.vote.map_or(0, |vote| vote.term), ids)?;
+        if let Some(commit) = w.commit.filter(|_| !entries.is_empty()) {
+            self.committed_at_first.get_or_init(|| commit.index);
+        }
         let request = AppendEntriesRequest {
             vote: wire::read_vote(w.vote)?,
             prev_log_id,

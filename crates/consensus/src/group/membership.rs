@@ -120,6 +120,18 @@ impl Group {
         self.0.raft.metrics().borrow_watched().last_log_index.is_some()
     }
 
+    /// True once the group can lose another voter and go on with this node. That is not so during a
+    /// joint change, nor while this node replays old entries that name it as a voter.
+    pub fn is_full_voter(&self) -> bool {
+        let metrics = self.0.raft.metrics();
+        let metrics = metrics.borrow_watched();
+        let config = &metrics.membership_config;
+        let applied = metrics.last_applied.map(|id| id.index);
+        matches!(&config.membership().get_joint_config()[..], [voters] if voters.contains(&self.0.me.0))
+            && applied >= config.log_id().map(|id| id.index)
+            && applied >= self.0.server.committed_at_first.get().copied()
+    }
+
     /// The index of the last entry of this node's log, committed or not.
     pub fn last_index(&self) -> u64 {
         self.0.raft.metrics().borrow_watched().last_log_index.unwrap_or(0)

@@ -203,8 +203,7 @@ fn policies_compared_anew(core: &Core) -> Vec<String> {
 fn learning(core: &Core) -> Vec<u32> {
     let view = core.views.load();
     let shall = view.directory.placements().filter(|p| p.voters.contains(&core.me.0));
-    let votes =
-        |group| core.group(GroupId(group)).is_some_and(|g| g.status().voters.contains(&core.me));
+    let votes = |group| core.group(GroupId(group)).is_some_and(|g| g.is_full_voter());
     shall.map(|p| p.group).filter(|group| !votes(*group)).collect()
 }
 
