@@ -120,6 +120,8 @@ def operators_of_some_accounts(s: Stage) -> None:
     tries = {
         "AccountService/GetAccount": {"account_id": number},
         "QuarantineService/ListQuarantines": {"account_id": number},
+        "AccountService/ListQuotas": {"account_id": number},
+        "AccountService/SetQuota": {"account_id": number, "name": "RolesPerAccount", "value": 2000},
         "AccountService/DeleteAccount": {"account_id": number},
         "MembershipService/MoveAccount": {"account_id": moved, "group": there},
     }

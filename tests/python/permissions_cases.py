@@ -299,6 +299,8 @@ def only_grpc(w: World) -> dict:
         "AccountService/CreateAccount": lambda: {"name": (name := f"m{numbered('')[1:]}"), "email": f"{name}@example.com"},
         "AccountService/GetAccount": lambda: {"account_id": w.account},
         "AccountService/ListAccounts": dict,
+        "AccountService/ListQuotas": lambda: {"account_id": w.account},
+        "AccountService/SetQuota": lambda: {"account_id": w.account, "name": "RolesPerAccount", "value": 2000},
         "AccountService/DeleteAccount": lambda: {"account_id": w.account_of_member()},
         "DecisionService/Authorize": lambda: question,
         "DecisionService/BatchAuthorize": lambda: {"questions": [question["question"]]},

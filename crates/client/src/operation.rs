@@ -58,6 +58,8 @@ macro_rules! operations {
 operations! {
     change "tidegate.iam.v1.AccountService" iam CreateAccount CreateAccountRequest CreateAccountResponse;
     change "tidegate.iam.v1.AccountService" iam DeleteAccount DeleteAccountRequest DeleteAccountResponse;
+    read "tidegate.iam.v1.AccountService" iam ListQuotas ListQuotasRequest ListQuotasResponse;
+    change "tidegate.iam.v1.AccountService" iam SetQuota SetQuotaRequest SetQuotaResponse;
     change "tidegate.workload.v1.InstanceService" workload RegisterInstance RegisterInstanceRequest RegisterInstanceResponse;
     read "tidegate.workload.v1.InstanceService" workload ListInstances ListInstancesRequest ListInstancesResponse;
     change "tidegate.workload.v1.InstanceService" workload EndInstance EndInstanceRequest EndInstanceResponse;

@@ -187,6 +187,7 @@ fn check_caller(
     // Another account's operator: no group knows both, so the leader that proposed this has authorized it.
     if caller.account != envelope.account
         && !matches!(command, Command::LiftQuarantine(c) if c.by_operator)
+        && !matches!(command, Command::SetQuota(_))
     {
         let message = format!(
             "The caller's account {:012} is not the account {:012}.",
@@ -411,6 +412,7 @@ impl GroupState {
             created: time,
             partition: c.partition.clone(),
             aliases_upto: 0,
+            quotas: Vec::new(),
         };
         let mut changes = Changes::default();
         changes.put(Key::Account(number), &account);
@@ -466,6 +468,7 @@ impl Step<'_> {
             Command::LiftQuarantine(c) => self.lift_quarantine(c, access_key),
             Command::EraseAccount(c) => Ok(self.erase_account(c)),
             Command::Reseal(c) => self.reseal(c),
+            Command::SetQuota(c) => self.set_quota(c),
             Command::InitAccount(_)
             | Command::CreateCluster(_)
             | Command::RegisterNode(_)

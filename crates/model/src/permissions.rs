@@ -147,6 +147,7 @@ pub(crate) fn permissions(command: &Command, account: &AccountState) -> Vec<(Str
         | Command::ReserveAccessKey(_)
         | Command::CloseAccount(_)
         | Command::EraseAccount(_)
+        | Command::SetQuota(_)
         | Command::ForgetAccount(_)
         | Command::Batch(_)
         | Command::SetClock(_) => Vec::new(),

@@ -1,15 +1,11 @@
-//! AWS's default quotas.
+//! AWS's quotas. The operator can raise those of [`Quota`] for an account; all others are fixed.
+
+mod adjustable;
+
+pub use adjustable::{Quota, SetQuota};
 
 /// Users in an account.
 pub const USERS_MAX: usize = 5_000;
-/// Groups in an account.
-pub const GROUPS_MAX: usize = 300;
-/// Roles in an account.
-pub const ROLES_MAX: usize = 1_000;
-/// Customer managed policies in an account.
-pub const POLICIES_MAX: usize = 1_500;
-/// Managed policies attached to one user, group or role.
-pub const ATTACHED_MAX: usize = 10;
 /// Groups that one user is in.
 pub const GROUPS_PER_USER_MAX: usize = 10;
 /// Access keys of one user, or of the root user.
@@ -24,12 +20,8 @@ pub const USER_INLINE_MAX: usize = 2_048;
 pub const GROUP_INLINE_MAX: usize = 5_120;
 /// Characters of all inline policies of a role.
 pub const ROLE_INLINE_MAX: usize = 10_240;
-/// Characters of a trust policy.
-pub const TRUST_POLICY_MAX: usize = 2_048;
 /// Bytes of a document as it is sent, white space included. AWS takes 131,072; an entry of the log holds less.
 pub const DOCUMENT_BYTES_MAX: usize = 40_960;
-/// Server certificates in an account.
-pub const SERVER_CERTIFICATES_MAX: usize = 20;
 /// Signing certificates of one user, or of the root user.
 pub const SIGNING_CERTIFICATES_MAX: usize = 2;
 /// SSH public keys of one user.

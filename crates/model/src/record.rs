@@ -37,6 +37,20 @@ pub struct Account {
     /// Log index of the directory up to which reservations of aliases are behind the account: one that it has, had, or never took.
     #[prost(uint64, tag = "160")]
     pub aliases_upto: u64,
+    /// Quotas that the operator has raised, from apply version 5 on.
+    #[prost(message, repeated, tag = "200")]
+    pub quotas: Vec<RaisedQuota>,
+}
+
+/// A quota of an account that is above its default.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct RaisedQuota {
+    /// A [`crate::Quota::name`].
+    #[prost(string, tag = "1")]
+    pub name: String,
+    /// Its value.
+    #[prost(uint32, tag = "2")]
+    pub value: u32,
 }
 
 /// A user.

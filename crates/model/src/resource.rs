@@ -8,7 +8,7 @@ mod password;
 
 use prost::{Message, Oneof};
 
-use crate::{AccountState, Command, mfa::MfaDevice, record::Tag};
+use crate::{AccountState, Command, Quota, mfa::MfaDevice, record::Tag};
 
 pub use held::{
     AccessReport, AccountProperties, CredentialReport, ReportKind, RoleDeletion, ServerCertificate,
@@ -95,24 +95,20 @@ impl ResourceKind {
         let row = |title, arn, quota| Row { title, arn, quota };
         match self {
             Self::InstanceProfile => {
-                row("Instance Profile", "instance-profile", ("InstanceProfilesPerAccount", 1_000))
+                row("Instance Profile", "instance-profile", Quota::INSTANCE_PROFILES.row())
             }
-            Self::OidcProvider => row(
-                "OpenIDConnect Provider",
-                "oidc-provider",
-                ("OpenIdConnectProvidersPerAccount", 100),
-            ),
+            Self::OidcProvider => {
+                row("OpenIDConnect Provider", "oidc-provider", Quota::OIDC_PROVIDERS.row())
+            }
             Self::SamlProvider => {
                 row("SAML Provider", "saml-provider", ("SAMLProvidersPerAccount", 100))
             }
             Self::AccountAlias => row("Account Alias", "", ("AccountAliasesPerAccount", 1)),
             Self::PasswordPolicy => row("Password Policy", "", ("PasswordPoliciesPerAccount", 1)),
             Self::LoginProfile => row("Login Profile", "", ("LoginProfilesPerAccount", 5_000)),
-            Self::ServerCertificate => row(
-                "Server Certificate",
-                "server-certificate",
-                ("ServerCertificatesPerAccount", crate::SERVER_CERTIFICATES_MAX),
-            ),
+            Self::ServerCertificate => {
+                row("Server Certificate", "server-certificate", Quota::SERVER_CERTIFICATES.row())
+            }
             Self::SigningCertificate => {
                 row("Certificate", "", ("CertificatesPerUser", crate::SIGNING_CERTIFICATES_MAX))
             }
@@ -144,7 +140,7 @@ impl ResourceKind {
         }
     }
 
-    /// The quota's name and the most that an account may have.
+    /// The quota's name and its default value.
     pub(crate) fn quota(self) -> (&'static str, usize) {
         self.row().quota
     }

@@ -25,8 +25,8 @@ const LEAKED_TOO: &str = concat!(
     r#""tidegate:EvictNode","tidegate:LiftQuarantine","tidegate:MoveAccount","#,
     r#""tidegate:Quarantine","tidegate:RecoverCluster","tidegate:RegisterInstance","#,
     r#""tidegate:RegisterNode","tidegate:RemoveNode","tidegate:RetireNode","#,
-    r#""tidegate:SetClock","tidegate:SetIssuing","tidegate:TransferLeader","#,
-    r#""tidegate:VoidSessions""#,
+    r#""tidegate:SetClock","tidegate:SetIssuing","tidegate:SetQuota","#,
+    r#""tidegate:TransferLeader","tidegate:VoidSessions""#,
     r#"]},"#,
 );
 

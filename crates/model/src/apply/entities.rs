@@ -1,8 +1,7 @@
 //! Users, groups, roles and who is in which group.
 
 use crate::{
-    EntityKind, GROUPS_MAX, GROUPS_PER_USER_MAX, Key, ROLES_MAX, Reply, TRUST_POLICY_MAX,
-    USERS_MAX,
+    EntityKind, GROUPS_PER_USER_MAX, Key, Quota, Reply, USERS_MAX,
     apply::{
         Answer, Step, check_etag,
         policies::check_attachable,
@@ -147,9 +146,7 @@ impl Step<'_> {
         if let Some(group) = self.account.group(&lower) {
             return Err(Rejection::exists("Group", &group.value.name));
         }
-        if self.account.groups.len() >= GROUPS_MAX {
-            return Err(Rejection::limit("GroupsPerAccount", GROUPS_MAX));
-        }
+        self.account.check_room(Quota::GROUPS, self.account.groups.len())?;
         let group = Group { name: c.name.clone(), path, id: c.id.clone(), created: self.time };
         self.changes.put(Key::Group(self.number, lower), &group);
         Ok(Reply::Group(group))
@@ -200,10 +197,8 @@ impl Step<'_> {
         if let Some(role) = self.account.role(&lower) {
             return Err(Rejection::exists("Role", &role.value.name));
         }
-        if self.account.roles.len() >= ROLES_MAX {
-            return Err(Rejection::limit("RolesPerAccount", ROLES_MAX));
-        }
-        let trust = trust_policy(&c.trust_policy, self.version)?;
+        self.account.check_room(Quota::ROLES, self.account.roles.len())?;
+        let trust = self.trust_policy(&c.trust_policy)?;
         let trusted = self.trusted(&trust, &c.principals)?;
         self.check_boundary(&c.boundary)?;
         let role = Role {
@@ -231,7 +226,7 @@ impl Step<'_> {
             check_unprotected(&role)?;
         }
         if !c.trust_policy.is_empty() {
-            let trust = trust_policy(&c.trust_policy, self.version)?;
+            let trust = self.trust_policy(&c.trust_policy)?;
             role.trusted = self.trusted(&trust, &c.principals)?;
             role.trust_policy.clone_from(&c.trust_policy);
         }
@@ -298,10 +293,11 @@ impl Step<'_> {
             format!("Scope ARN: {arn} does not exist or is not attachable."),
         ))
     }
-}
 
-fn trust_policy(text: &str, version: u32) -> Result<PolicyDocument, Rejection> {
-    validate::document(text, PolicyKind::Trust, "ACLSizePerRole", TRUST_POLICY_MAX, version)
+    fn trust_policy(&self, text: &str) -> Result<PolicyDocument, Rejection> {
+        let max = self.account.quota(Quota::TRUST_POLICY);
+        validate::document(text, PolicyKind::Trust, Quota::TRUST_POLICY.name, max, self.version)
+    }
 }
 
 fn session_seconds(seconds: u32) -> Result<u32, Rejection> {

@@ -3,8 +3,8 @@
 use tidegate_policy::{Arn, PolicyKind};
 
 use crate::{
-    ATTACHED_MAX, EntityKind, GROUP_INLINE_MAX, Key, MANAGED_POLICY_MAX, POLICIES_MAX, PolicyState,
-    ROLE_INLINE_MAX, Reply, USER_INLINE_MAX, VERSIONS_MAX,
+    EntityKind, GROUP_INLINE_MAX, Key, MANAGED_POLICY_MAX, PolicyState, Quota, ROLE_INLINE_MAX,
+    Reply, USER_INLINE_MAX, VERSIONS_MAX,
     apply::{Answer, Step, check_etag, service_linked::check_unprotected},
     command::{
         Attach, CreatePolicy, CreatePolicyVersion, Delete, PolicyVersion as ChangeVersion,
@@ -81,9 +81,7 @@ impl Step<'_> {
             );
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
-        if self.account.policies.len() >= POLICIES_MAX {
-            return Err(Rejection::limit("PoliciesPerAccount", POLICIES_MAX));
-        }
+        self.account.check_room(Quota::POLICIES, self.account.policies.len())?;
         let policy = Policy {
             name: c.name.clone(),
             path,
@@ -203,11 +201,12 @@ impl Step<'_> {
             (true, false) => {
                 self.account.managed(&c.arn).ok_or_else(|| no_policy(&c.arn))?;
                 check_attachable(&c.arn)?;
-                if self.account.attached(kind, &lower).count() >= ATTACHED_MAX {
-                    let quota = ["PoliciesPerUser", "PoliciesPerGroup", "PoliciesPerRole"];
-                    let quota = quota.get(kind as usize - 1).copied().unwrap_or_default();
-                    return Err(Rejection::limit(quota, ATTACHED_MAX));
-                }
+                let quota = match kind {
+                    EntityKind::User => Quota::POLICIES_PER_USER,
+                    EntityKind::Group => Quota::POLICIES_PER_GROUP,
+                    EntityKind::Role => Quota::POLICIES_PER_ROLE,
+                };
+                self.account.check_room(quota, self.account.attached(kind, &lower).count())?;
                 self.changes.put(key, &Edge { created: self.time });
             }
             (false, true) => self.changes.delete(key),

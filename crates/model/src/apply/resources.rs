@@ -236,7 +236,8 @@ impl Step<'_> {
         } else if kind == ResourceKind::AccessReport {
             self.forget_oldest(kind);
         } else if !kind.is_held() {
-            let (quota, max) = kind.quota();
+            let (quota, default) = kind.quota();
+            let max = self.account.raised_quota(quota).unwrap_or(default);
             if self.account.resources(kind).count() >= max {
                 return Err(Rejection::limit(quota, max));
             }

@@ -1,7 +1,7 @@
 //! Roles that belong to services: made, deleted, and kept from everybody else.
 
 use crate::{
-    EntityKind, Key, ROLES_MAX, Reply,
+    EntityKind, Key, Quota, Reply,
     apply::{Answer, Step},
     command::{CreateServiceLinkedRole, DeleteServiceLinkedRole},
     record::{Edge, Role},
@@ -47,9 +47,7 @@ impl Step<'_> {
             );
             return Err(Rejection::new(RejectionKind::InvalidInput, message));
         }
-        if self.account.roles.len() >= ROLES_MAX {
-            return Err(Rejection::limit("RolesPerAccount", ROLES_MAX));
-        }
+        self.account.check_room(Quota::ROLES, self.account.roles.len())?;
         let role = Role {
             name: made.name,
             path: made.path,

@@ -11,7 +11,10 @@ use crate::{
 /// Refuses commands of IAM from sessions that may not call it: those of federated users, and those that act as a user who gave no code of an
 /// MFA device (AWS, "Comparing the AWS STS API operations").
 pub(super) fn check_command(caller: &CallerRef, command: &Command) -> Result<(), Rejection> {
-    let of_iam = !matches!(command, Command::UseMfaCode(_) | Command::LiftQuarantine(_));
+    let of_iam = !matches!(
+        command,
+        Command::UseMfaCode(_) | Command::LiftQuarantine(_) | Command::SetQuota(_)
+    );
     let may = match caller.kind {
         caller_kind::FEDERATED_SESSION => false,
         caller_kind::USER_SESSION => caller.mfa_at.is_some(),

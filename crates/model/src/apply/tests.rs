@@ -3,6 +3,7 @@
 mod lifecycle;
 mod needs;
 mod policies;
+mod quotas;
 mod region;
 mod secrets;
 mod trusted;

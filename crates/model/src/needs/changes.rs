@@ -148,6 +148,7 @@ pub(super) fn needs(command: &Command, account: &AccountState) -> Vec<Need> {
         }
         Command::ChangePassword(c) => vec![iam("ChangePassword", Subject::user(account, &c.user))],
         Command::LiftQuarantine(c) => c.quarantines.iter().map(lift).collect(),
+        Command::SetQuota(_) => vec![set_quota(account)],
         // The cluster alone brings these, and `UseMfaCode` is for whoever has the device.
         Command::UseMfaCode(_)
         | Command::ImportRegion(_)
@@ -177,6 +178,10 @@ pub(super) fn needs(command: &Command, account: &AccountState) -> Vec<Need> {
         | Command::Batch(_)
         | Command::SetClock(_) => Vec::new(),
     }
+}
+
+fn set_quota(account: &AccountState) -> Need {
+    Need::new(crate::SetQuota::ACTION, Subject::recorded(&account.root_arn()))
 }
 
 fn update_group(account: &AccountState, c: &UpdateGroup) -> Vec<Need> {

@@ -7,6 +7,7 @@ mod groups;
 mod inline;
 mod keys;
 mod policies;
+mod quotas;
 mod roles;
 mod shapes;
 mod users;

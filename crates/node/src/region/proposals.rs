@@ -3,14 +3,17 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidegate_model::{Captured, Command, Envelope, command::caller_kind};
+use tidegate_model::{Captured, Command, Envelope, SetQuota, command::caller_kind};
 use tidegate_policy::AccountId;
-use tidegate_service::{Caller, Reason, ServiceError, check_foreign_lift, check_standing};
+use tidegate_service::{
+    Caller, Reason, ServiceError, View, account_arn, check_foreign_lift, check_standing,
+    is_operator,
+};
 
 use crate::{core::Core, upgrade};
 
 /// Refuses a proposal whose caller is contained as this node has it, and a lift whose caller may not. Whom this node does not know it leaves
-/// to apply, but for lifts: those of another account's operator nobody else looks at.
+/// to apply, but for lifts and quotas: those of another account's operator nobody else looks at.
 pub(crate) fn check(core: &Core, bytes: &Bytes) -> Result<(), ServiceError> {
     // What can't be read is refused when it is applied.
     let Ok(envelope) = Envelope::from_bytes(bytes) else { return Ok(()) };
@@ -21,9 +24,13 @@ pub(crate) fn check(core: &Core, bytes: &Bytes) -> Result<(), ServiceError> {
         Some(Command::LiftQuarantine(lift)) => Some(lift),
         _ => None,
     };
-    let unknown = || match lift {
-        Some(_) => Err(ServiceError::new(Reason::AccessDenied, "the caller is not known here")),
-        None => Ok(()),
+    let crosses_accounts = lift.is_some() || matches!(envelope.command, Some(Command::SetQuota(_)));
+    let unknown = || {
+        if crosses_accounts {
+            Err(ServiceError::new(Reason::AccessDenied, "the caller is not known here"))
+        } else {
+            Ok(())
+        }
     };
     let view = core.views.load();
     let now = core.platform.wall();
@@ -33,12 +40,27 @@ pub(crate) fn check(core: &Core, bytes: &Bytes) -> Result<(), ServiceError> {
     };
     let Ok(resolved) = state.resolve(&reference, now.0) else { return unknown() };
     check_standing(&view, state, &reference, &resolved, now)?;
-    let Some(lift) = lift else { return Ok(()) };
+    if !crosses_accounts {
+        return Ok(());
+    }
     let unreadable = |_| ServiceError::new(Reason::ValidationError, "the call can't be read");
     let context =
         Captured::context(&envelope, upgrade::version_of(&view, group)).map_err(unreadable)?;
     let organization = view.organization();
     let state = Arc::clone(state);
     let caller = Caller { reference, account, group, state, resolved, context, organization };
-    check_foreign_lift(&view, &caller, lift)
+    match lift {
+        Some(lift) => check_foreign_lift(&view, &caller, lift),
+        None => check_set_quota(&view, &caller, envelope.account),
+    }
+}
+
+/// Refuses every caller but an operator who may set the quotas of this account.
+fn check_set_quota(view: &View, caller: &Caller, account: u64) -> Result<(), ServiceError> {
+    let account = AccountId::from_u64(account)
+        .map_err(|e| ServiceError::new(Reason::ValidationError, e.to_string()))?;
+    if !is_operator(view, caller) {
+        return Err(ServiceError::new(Reason::AccessDenied, "only operators set quotas"));
+    }
+    tidegate_service::check(caller, SetQuota::ACTION, &account_arn(view, account))
 }

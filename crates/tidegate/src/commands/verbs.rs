@@ -140,6 +140,8 @@ verbs! {
     "account" "delete" "Deletes an account with all that is in it; for operators" Account/DeleteAccount [f("account_id", "ACCOUNT", Kind::Required, "12 digits")] NONE;
     "account" "get" "Shows an account" Account/GetAccount [f("account_id", "ACCOUNT", Kind::Required, "12 digits")] NONE;
     "account" "list" "Lists accounts; for operators" Account/ListAccounts [] ("accounts", &["id", "name", "email", "state", "partition", "group"]);
+    "account" "quotas" "Lists the adjustable quotas of an account" Account/ListQuotas [f("account_id", "ACCOUNT", Kind::Required, "12 digits")] ("quotas", &["name", "value", "default_value", "max_value"]);
+    "account" "set-quota" "Raises a quota of an account, or sets it back; for operators" Account/SetQuota [f("account_id", "ACCOUNT", Kind::Required, "12 digits"), f("name", "QUOTA", Kind::Required, "Its name, such as RolesPerAccount"), f("value", "VALUE", Kind::Required, "Its new value")] NONE;
     "user" "create" "Creates a user" Iam/CreateUser [USER, PATH, BOUNDARY, TAGS] NONE;
     "user" "get" "Shows a user" Iam/GetUser [SELF] NONE;
     "user" "update" "Renames or moves a user" Iam/UpdateUser [USER, f("new_user_name", "new-name", Kind::Option, "The new name"), f("new_path", "new-path", Kind::Option, "The new path"), ETAG] NONE;

@@ -1,6 +1,6 @@
 //! The account as a whole.
 
-use tidegate_model as model;
+use tidegate_model::{self as model, Quota};
 use tidegate_query::{Fields, Value};
 
 use super::settings;
@@ -9,27 +9,31 @@ use crate::{
     operations::Subject,
 };
 
-/// What AWS allows of the things that this account has none of, in the order of the summary.
-const QUOTAS: [(&str, usize); 20] = [
+/// Entries of the summary that the operator can raise.
+const ADJUSTABLE: [(&str, Quota); 9] = [
+    ("GroupsQuota", Quota::GROUPS),
+    ("RolesQuota", Quota::ROLES),
+    ("PoliciesQuota", Quota::POLICIES),
+    ("InstanceProfilesQuota", Quota::INSTANCE_PROFILES),
+    ("ServerCertificatesQuota", Quota::SERVER_CERTIFICATES),
+    ("AttachedPoliciesPerUserQuota", Quota::POLICIES_PER_USER),
+    ("AttachedPoliciesPerGroupQuota", Quota::POLICIES_PER_GROUP),
+    ("AttachedPoliciesPerRoleQuota", Quota::POLICIES_PER_ROLE),
+    ("AssumeRolePolicySizeQuota", Quota::TRUST_POLICY),
+];
+
+/// Entries of the summary that are the same for every account.
+const FIXED: [(&str, usize); 11] = [
     ("UsersQuota", model::USERS_MAX),
-    ("GroupsQuota", model::GROUPS_MAX),
-    ("ServerCertificatesQuota", model::SERVER_CERTIFICATES_MAX),
     ("UserPolicySizeQuota", model::USER_INLINE_MAX),
     ("GroupPolicySizeQuota", model::GROUP_INLINE_MAX),
     ("GroupsPerUserQuota", model::GROUPS_PER_USER_MAX),
     ("SigningCertificatesPerUserQuota", model::SIGNING_CERTIFICATES_MAX),
     ("AccessKeysPerUserQuota", model::ACCESS_KEYS_MAX),
-    ("AttachedPoliciesPerGroupQuota", model::ATTACHED_MAX),
-    ("AttachedPoliciesPerRoleQuota", model::ATTACHED_MAX),
-    ("AttachedPoliciesPerUserQuota", model::ATTACHED_MAX),
-    ("PoliciesQuota", model::POLICIES_MAX),
     ("PolicySizeQuota", model::MANAGED_POLICY_MAX),
     ("PolicyVersionsInUseQuota", 10_000),
     ("VersionsPerPolicyQuota", model::VERSIONS_MAX),
-    ("AssumeRolePolicySizeQuota", model::TRUST_POLICY_MAX),
-    ("InstanceProfilesQuota", 1_000),
     ("RolePolicySizeQuota", model::ROLE_INLINE_MAX),
-    ("RolesQuota", model::ROLES_MAX),
     ("AccountPasswordPresent", 0),
 ];
 
@@ -57,7 +61,8 @@ pub(super) async fn summary(call: &Call<'_>) -> Outcome {
         ("Providers", providers),
     ];
     let number = |n: usize| Value::Integer(i64::try_from(n).unwrap_or(i64::MAX));
-    let all = counted.into_iter().chain(QUOTAS);
+    let adjustable = ADJUSTABLE.map(|(name, quota)| (name, account.quota(quota)));
+    let all = counted.into_iter().chain(adjustable).chain(FIXED);
     let map = all.map(|(name, n)| (name.to_owned(), number(n))).collect();
     call.seen(&seen, Fields::new().with("SummaryMap", Value::Map(map)))
 }

@@ -2,9 +2,9 @@
 
 use super::super::methods::methods;
 use super::{
-    AccountHandler, AccountId, AccountService, Command, GroupId, Reason, Reply, Request, Response,
-    ServiceError, Status, access_key, command, confirmed, draw, ids, invalid, no_such, operator,
-    page, pb, record, refuse, secret, wire,
+    AccountHandler, AccountId, AccountService, Command, Core, GroupId, Reason, Reply, Request,
+    Response, ServiceError, Status, access_key, command, confirmed, draw, ids, invalid, no_such,
+    operator, page, pb, record, refuse, secret, wire,
 };
 use tidegate_service::account_arn;
 
@@ -19,6 +19,8 @@ methods! {
     get_account(pb::GetAccountRequest) -> pb::GetAccountResponse;
     list_accounts(pb::ListAccountsRequest) -> pb::ListAccountsResponse;
     delete_account(pb::DeleteAccountRequest) -> pb::DeleteAccountResponse;
+    list_quotas(pb::ListQuotasRequest) -> pb::ListQuotasResponse;
+    set_quota(pb::SetQuotaRequest) -> pb::SetQuotaResponse;
 }
 
 impl AccountHandler {
@@ -95,15 +97,8 @@ impl AccountHandler {
         request: Request<pb::GetAccountRequest>,
     ) -> Result<Response<pb::GetAccountResponse>, Status> {
         let core = &self.0;
-        let caller = wire::caller(&request)?;
-        let action = "tidegate:GetAccount";
         let id = account_id(&request.get_ref().account_id)?;
-        let resource = account_arn(&core.views.load(), id);
-        if id == caller.account {
-            tidegate_service::check(&caller, action, &resource).map_err(refuse)?;
-        } else {
-            operator_on(core, &request, action, &resource)?;
-        }
+        check_reader(core, &request, id)?;
         let r = request.into_inner();
         let view = wire::view(core, r.consistency.as_ref(), &[GroupId::DIRECTORY]).await?;
         view.group_of(id).map_err(refuse)?;
@@ -152,7 +147,23 @@ impl AccountHandler {
     }
 }
 
-fn account_id(text: &str) -> Result<AccountId, Status> {
+/// Refuses a caller who may not see the account. Only operators see accounts of others.
+pub(super) fn check_reader<T>(
+    core: &Core,
+    request: &Request<T>,
+    id: AccountId,
+) -> Result<(), Status> {
+    let caller = wire::caller(request)?;
+    let action = "tidegate:GetAccount";
+    let resource = account_arn(&core.views.load(), id);
+    if id == caller.account {
+        tidegate_service::check(&caller, action, &resource).map_err(refuse)
+    } else {
+        operator_on(core, request, action, &resource).map(drop)
+    }
+}
+
+pub(super) fn account_id(text: &str) -> Result<AccountId, Status> {
     text.parse().map_err(|e: tidegate_policy::AccountIdError| invalid(e.to_string()))
 }
 

@@ -1,0 +1,67 @@
+//! The quotas of an account: operators set them, and the account can read them.
+
+use tidegate_model::{Envelope, Quota, SetQuota};
+use tidegate_service::account_arn;
+
+use super::{
+    AccountHandler, Command, Request, Response, Status,
+    accounts::{account_id, check_reader},
+    pb, refuse, wire,
+};
+use crate::{
+    grpc::cluster::{confirmed_on, operator_on},
+    operations, upgrade,
+};
+
+impl AccountHandler {
+    pub(super) async fn list_quotas(
+        &self,
+        request: Request<pb::ListQuotasRequest>,
+    ) -> Result<Response<pb::ListQuotasResponse>, Status> {
+        let core = &self.0;
+        let id = account_id(&request.get_ref().account_id)?;
+        check_reader(core, &request, id)?;
+        let fresh = wire::fresh(core, request.get_ref().consistency.as_ref())?;
+        let view = operations::view_of(core, &fresh, id).await.map_err(refuse)?;
+        let account = view.account(id).map_err(refuse)?;
+        let number = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
+        let quotas = Quota::ALL.map(|quota| pb::Quota {
+            name: quota.name.to_owned(),
+            value: number(account.quota(quota)),
+            default_value: number(quota.default),
+            max_value: number(quota.max),
+        });
+        let evidence = Some(wire::evidence(core, &view, &view.groups_of(id))?);
+        Ok(Response::new(pb::ListQuotasResponse { quotas: quotas.into(), evidence }))
+    }
+
+    pub(super) async fn set_quota(
+        &self,
+        request: Request<pb::SetQuotaRequest>,
+    ) -> Result<Response<pb::SetQuotaResponse>, Status> {
+        let core = &self.0;
+        let action = "tidegate:SetQuota";
+        let id = account_id(&request.get_ref().account_id)?;
+        let view = core.views.load();
+        let resource = account_arn(&view, id);
+        let caller = operator_on(core, &request, action, &resource)?;
+        let caller = confirmed_on(core, caller, action, &resource).await?;
+        let pb::SetQuotaRequest { name, value, request_id, .. } = request.into_inner();
+        let request_id = wire::request_id(core, request_id);
+        // The leader reads the circumstances by the apply version of the caller's group.
+        let logged = operations::logged(&caller, upgrade::version_of(&view, caller.group));
+        let envelope = Envelope {
+            request_id: operations::remembered_as(&caller, &request_id),
+            account: id.as_u64(),
+            context: logged.context,
+            circumstances: logged.circumstances,
+            caller: Some(caller.reference),
+            command: Some(Command::SetQuota(SetQuota { name, value })),
+            ..Envelope::default()
+        };
+        let proposed = core.propose_for(id, &envelope, core.patience());
+        let (group, index, reply) = proposed.await.map_err(refuse)?;
+        let metadata = wire::metadata(core, id, (group, index), reply.revision, request_id)?;
+        Ok(Response::new(pb::SetQuotaResponse { metadata: Some(metadata) }))
+    }
+}
