@@ -40,7 +40,7 @@ impl AccountHandler {
         request: Request<pb::SetQuotaRequest>,
     ) -> Result<Response<pb::SetQuotaResponse>, Status> {
         let core = &self.0;
-        let action = "tidegate:SetQuota";
+        let action = SetQuota::ACTION;
         let id = account_id(&request.get_ref().account_id)?;
         let view = core.views.load();
         let resource = account_arn(&view, id);
