@@ -40,7 +40,9 @@ pub use outbound::{SIGNING_ALGORITHMS, SigningError, TokenKey};
 pub use password::{PasswordError, hash_password, verify_password};
 pub use qr_code::{QrCodeError, qr_code_png};
 pub use recovery_key::{RECOVERY_PURPOSE, RecoveryKey, RecoveryKeyError, recovery_public_key};
-pub use saml::{SamlError, SamlExpected, SamlIdentity, SamlKey, SamlMetadata, verify_saml};
+pub use saml::{
+    SamlError, SamlExpected, SamlIdentity, SamlKey, SamlMetadata, saml_recipients, verify_saml,
+};
 pub use seal::{ClusterKey, SEALING_KEYS_MAX, SealError, sealed_under};
 pub use secret::Secret;
 pub use session::{

@@ -6,11 +6,13 @@
 
 mod canonical;
 mod metadata;
+mod recipient;
 mod response;
 mod signature;
 mod xml;
 
 pub use metadata::{SamlKey, SamlMetadata};
+pub use recipient::saml_recipients;
 pub use response::{SamlExpected, SamlIdentity, verify_saml};
 
 /// Why a response, or metadata, is not believed.

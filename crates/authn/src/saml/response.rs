@@ -7,6 +7,7 @@ use tidegate_policy::{UnixMillis, parse_date};
 
 use super::{
     SamlError, SamlMetadata,
+    recipient::is_meant,
     signature::is_signed,
     xml::{self, ASSERTION, PROTOCOL},
 };
@@ -230,19 +231,7 @@ fn check_times(
     Ok(())
 }
 
-/// Whether the assertion is for this cluster and to be given to it by whoever has it. Gives the URL that it was to be given to.
-/// AWS's sign-in page. Identity providers may name that of a region in its place.
-const SIGN_IN: &str = "https://signin.aws.amazon.com/saml";
-
-pub(super) fn is_meant(recipient: &str, text: &str) -> bool {
-    let regional = || {
-        let region = text.strip_prefix("https://")?.strip_suffix(".signin.aws.amazon.com/saml")?;
-        let is_letter = |b: u8| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-';
-        Some(!region.is_empty() && region.bytes().all(is_letter))
-    };
-    recipient == text || recipient == SIGN_IN && regional().unwrap_or_default()
-}
-
+/// Checks that the assertion is a bearer assertion for this cluster. Returns its recipient.
 fn check_for_whom<'a>(
     assertion: Node<'a, 'a>,
     response: Node<'_, '_>,

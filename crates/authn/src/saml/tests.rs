@@ -461,7 +461,7 @@ proptest! {
 #[test]
 fn the_sign_in_page_of_a_region_stands_for_that_of_all() {
     let aws = "https://signin.aws.amazon.com/saml";
-    let meant = |recipient, text| response::is_meant(recipient, text);
+    let meant = |recipient, text| recipient::is_meant(recipient, text);
     assert!(meant(aws, aws) && meant(aws, "https://eu-central-1.signin.aws.amazon.com/saml"));
     assert!(meant("https://ours.example.com", "https://ours.example.com"));
     for other in [
@@ -473,4 +473,21 @@ fn the_sign_in_page_of_a_region_stands_for_that_of_all() {
         assert!(!meant(aws, other), "{other}");
     }
     assert!(!meant("urn:amazon:webservices", "https://eu-central-1.signin.aws.amazon.com/saml"));
+}
+
+#[test]
+fn the_sign_in_page_of_a_partition_is_good_in_that_partition_alone() {
+    let meant = |configured: &str, partition, text| {
+        let all = saml_recipients(&[configured.to_owned()], partition);
+        all.iter().any(|one| recipient::is_meant(one, text))
+    };
+    let aws = "https://signin.aws.amazon.com/saml";
+    for (partition, page) in [
+        ("aws-cn", "https://signin.amazonaws.cn/saml"),
+        ("aws-us-gov", "https://signin.amazonaws-us-gov.com/saml"),
+        ("aws-us-gov", "https://us-gov-east-1.signin.amazonaws-us-gov.com/saml"),
+    ] {
+        assert!(meant(aws, partition, page) && !meant(aws, "aws", page), "{page}");
+        assert!(!meant("https://ours.example.com", partition, page), "{page}");
+    }
 }

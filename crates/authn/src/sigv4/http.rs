@@ -12,8 +12,6 @@ use tidegate_policy::UnixMillis;
 
 /// Furthest that a caller's clock may be off, in milliseconds: fifteen minutes, as IAM and STS have it.
 const SKEW_MAX: u64 = 900_000;
-/// Longest that a presigned request may be good, in seconds: seven days.
-const EXPIRES_SECONDS_MAX: u64 = 604_800;
 /// How long a presigned request is good, in milliseconds. What it says of itself does not count, as
 /// with AWS's STS: <https://github.com/aws/aws-sdk-go/issues/2167>.
 const PRESIGNED_MAX: u64 = 900_000;
@@ -180,10 +178,9 @@ impl Stated {
                 return Err(INCOMPLETE("a query parameter of the signature is given twice"));
             }
         }
-        let is_time = |seconds: u64| (1..=EXPIRES_SECONDS_MAX).contains(&seconds);
         let expires = given.remove("X-Amz-Expires");
-        if expires.is_some_and(|seconds| !seconds.parse().is_ok_and(is_time)) {
-            return Err(INCOMPLETE("'X-Amz-Expires' must be between 1 and 604800 seconds"));
+        if expires.is_some_and(|seconds| seconds.parse::<u64>().is_err()) {
+            return Err(INCOMPLETE("'X-Amz-Expires' must be a number of seconds"));
         }
         let mut part = |name, missing| given.remove(name).ok_or(INCOMPLETE(missing));
         let algorithm = part("X-Amz-Algorithm", "'X-Amz-Algorithm' is missing")?;

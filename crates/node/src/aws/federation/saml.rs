@@ -1,6 +1,6 @@
 //! `AssumeRoleWithSAML`: sessions on the word of a provider of SAML assertions.
 
-use tidegate_authn::{SamlExpected, SamlMetadata, verify_saml};
+use tidegate_authn::{SamlExpected, SamlMetadata, saml_recipients, verify_saml};
 use tidegate_model::{
     ResourceKind,
     resource::{Body, SamlProvider},
@@ -34,7 +34,8 @@ pub(super) async fn assume_role(call: &Stranger<'_>) -> Outcome {
         return Err(Refusal::new(Code::ExpiredTokenException, message));
     }
     let (assertion, number) = (call.text("SAMLAssertion"), account.to_string());
-    let recipients = call.core.config.federation.saml_recipients.clone();
+    let recipients =
+        saml_recipients(&call.core.config.federation.saml_recipients, state.partition());
     let name = found.value.name.clone();
     let read = move || {
         let metadata = SamlMetadata::parse(&provider.metadata)?;
