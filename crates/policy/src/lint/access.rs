@@ -77,11 +77,18 @@ fn roles(view: &View<'_>, notes: &mut Notes) {
     ] {
         let reaching = actions.iter().find(|action| reaches(action.text, name));
         if let Some(Text { text, span }) = reaching
-            && !has_condition(view.statement, &[key])
+            && !requires(view, key)
         {
             notes.add(code, *span, text);
         }
     }
+}
+
+/// True if the statement has a condition on `key` that `IfExists` does not make optional.
+fn requires(view: &View<'_>, key: &str) -> bool {
+    view.conditions.iter().any(|condition| {
+        condition.key.text.eq_ignore_ascii_case(key) && !condition.entry.operator.if_exists
+    })
 }
 
 fn principals(view: &View<'_>, notes: &mut Notes) {

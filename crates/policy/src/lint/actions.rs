@@ -8,7 +8,7 @@ use super::{
     view::{Text, View, is_star},
 };
 use crate::{
-    catalogue::{self, ArnPattern, CatalogueAction, ResourceType},
+    catalogue::{self, AccessLevel, ArnPattern, CatalogueAction, ResourceType},
     document::ResourceBlock,
     wildcard::wildcard_matches,
 };
@@ -71,10 +71,13 @@ const DOUBLE: [&str; 4] = ["apigateway", "elasticloadbalancing", "greengrass", "
 
 fn works_on(action: &CatalogueAction, types: &Types) -> bool {
     let is_double = DOUBLE.contains(&action.service);
+    // The reference gives many writes no resource although their service checks one, often the
+    // one that they create.
+    let is_unlisted = action.resource_types.is_empty() && action.access_level > AccessLevel::Read;
     // The reference gives this action no resource, and AWS's own policies give it groups.
     let on_groups = (action.service, action.name) == ("logs", "DescribeLogGroups");
     action.resource_types.iter().any(|of| types.contains_key(&(action.service, of.name)))
-        || is_double && types.keys().any(|(service, _)| *service == action.service)
+        || (is_double || is_unlisted) && types.keys().any(|(service, _)| *service == action.service)
         || on_groups && types.contains_key(&("logs", "log-group"))
 }
 
@@ -99,10 +102,13 @@ fn fit(view: &View<'_>, actions: &[Text<'_>], notes: &mut Notes) {
     services.dedup();
     let types: Vec<Types> = resources.iter().map(|r| types_of(r.text, &services)).collect();
     // A resource that nobody knows may be just what an action of its service is for.
+    // So may a resource that stands for everything of its service.
     let riddles: Vec<&str> = resources
         .iter()
         .zip(&types)
-        .filter(|(_, types)| types.is_empty())
+        .filter(|(resource, types)| {
+            types.is_empty() || resource.text.splitn(6, ':').nth(5) == Some("*")
+        })
         .map(|(resource, _)| resource.text.split(':').nth(2).unwrap_or_default())
         .collect();
     for (action, expanded) in &known {

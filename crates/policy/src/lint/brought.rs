@@ -1,5 +1,7 @@
 //! Conditions on keys that the statement's actions never bring.
 
+use std::collections::BTreeSet;
+
 use super::{
     LintCode, Notes,
     view::{ConditionText, Text, View},
@@ -43,19 +45,34 @@ fn brought(
     expanded: &[Expanded<'_>],
     notes: &mut Notes,
 ) {
-    let without: Vec<&Text<'_>> = expanded
+    let without: Vec<&Expanded<'_>> = expanded
         .iter()
         .filter(|(_, covered)| !covered.iter().any(|action| action.brings(&key)))
-        .map(|(action, _)| action)
         .collect();
-    if without.len() == expanded.len() {
+    let is_irrelevant = without.len() == expanded.len();
+    let is_required = view.allows() && needs_a_value(condition);
+    let (untagged, others): (Vec<_>, Vec<_>) =
+        without.into_iter().partition(|(_, covered)| is_required && lacks_tag_key(covered, key));
+    for (action, _) in untagged {
+        let code = LintCode::AllowWithUnsupportedTagConditionKeyForService;
+        notes.add(code, action.span, action.text);
+    }
+    if is_irrelevant && !others.is_empty() {
         let at = condition.key;
         notes.add(LintCode::IrrelevantConditionKey, at.span, at.text);
-    } else if view.allows() && needs_a_value(condition) {
-        for action in without {
+    } else if is_required {
+        for (action, _) in others {
             notes.add(LintCode::UnsupportedActionForConditionKey, action.span, action.text);
         }
     }
+}
+
+/// True if `key` is a global tag key, and the services of these actions never bring it.
+fn lacks_tag_key(actions: &[&CatalogueAction], key: ConditionKey) -> bool {
+    let prefixes: BTreeSet<&str> = actions.iter().map(|action| action.service).collect();
+    let services = prefixes.into_iter().filter_map(catalogue::service);
+    BY_ACTION.contains(&key.name)
+        && !services.flat_map(catalogue::Service::actions).any(|action| action.brings(&key))
 }
 
 /// Whether a condition fails where its key has no value.

@@ -8,15 +8,30 @@ use super::{
 use crate::{
     catalogue::{self, ConditionKey, ValueType},
     operator::{Comparison, Operator, Qualifier},
+    parse::principals::names_a_principal,
 };
+
+/// Keys whose values are service principals.
+const OF_SERVICES: [&str; 7] = [
+    "aws:CalledVia",
+    "aws:CalledViaFirst",
+    "aws:CalledViaLast",
+    "aws:PrincipalServiceName",
+    "aws:PrincipalServiceNamesList",
+    "iam:AWSServiceName",
+    "iam:PassedToService",
+];
 
 pub(super) fn check(view: &View<'_>, notes: &mut Notes) {
     for condition in &view.conditions {
         null(condition, notes);
+        presence(condition, notes);
+        services(condition, notes);
         let found = catalogue::condition_key(condition.key.text);
         match found {
             Some(key) => {
                 fits(condition, key, notes);
+                arn_as_text(condition, key, notes);
                 qualifier(condition, key, notes);
             }
             None => unknown(condition, notes),
@@ -94,6 +109,47 @@ fn fits(condition: &ConditionText<'_>, key: ConditionKey, notes: &mut Notes) {
     };
     if !fits {
         notes.add(LintCode::TypeMismatch, condition.key.span, condition.key.text);
+    }
+}
+
+/// Notes wildcard comparisons that ignore the parts of an ARN.
+fn arn_as_text(condition: &ConditionText<'_>, key: ConditionKey, notes: &mut Notes) {
+    let is_like = condition.entry.operator.comparison == Comparison::StringLike;
+    if is_like && key.value_type == ValueType::Arn && !has_star(condition) {
+        let at = condition.key;
+        notes.add(LintCode::StringLikeOperatorWithArnConditionKeys, at.span, at.text);
+    }
+}
+
+fn has_star(condition: &ConditionText<'_>) -> bool {
+    condition.values.iter().any(|value| value.text == "*")
+}
+
+/// Notes a comparison that every value of the key passes.
+fn presence(condition: &ConditionText<'_>, notes: &mut Notes) {
+    let operator = condition.entry.operator;
+    let is_like = operator.comparison == Comparison::StringLike && !operator.negated;
+    let needs_key = !operator.if_exists && operator.qualifier != Qualifier::ForAllValues;
+    if is_like && needs_key && has_star(condition) {
+        notes.add(LintCode::EquivalentToNullFalse, condition.key.span, condition.key.text);
+    }
+}
+
+/// Notes values that no service principal can equal.
+fn services(condition: &ConditionText<'_>, notes: &mut Notes) {
+    let ignores_case = match condition.entry.operator.comparison {
+        Comparison::StringEquals | Comparison::StringLike => false,
+        Comparison::StringEqualsIgnoreCase => true,
+        _ => return,
+    };
+    if !OF_SERVICES.iter().any(|key| key.eq_ignore_ascii_case(condition.key.text)) {
+        return;
+    }
+    for value in condition.values.iter().filter(|value| !value.text.contains(['*', '?', '$'])) {
+        let wrong_case = !ignores_case && value.text.bytes().any(|b| b.is_ascii_uppercase());
+        if wrong_case || !names_a_principal("Service", value.text) {
+            notes.add(LintCode::InvalidServicePrincipalFormat, value.span, value.text);
+        }
     }
 }
 

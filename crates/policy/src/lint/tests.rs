@@ -102,7 +102,13 @@ fn a_block_of_addresses_is_written_as_it_is_read() {
 }
 
 /// Statements that AWS takes and that do what they say.
-const GOOD: [(PolicyKind, &str); 8] = [
+const GOOD: [(PolicyKind, &str); 10] = [
+    // The reference gives these two actions no resource.
+    (PolicyKind::Identity, r#""Action":"s3:ListAllMyBuckets","Resource":"arn:aws:s3:::*""#),
+    (
+        PolicyKind::Identity,
+        r#""Action":"acm:RequestCertificate","Resource":"arn:aws:acm:*:*:certificate/*""#,
+    ),
     // The reference lists these verbs with the resources of version 2 alone.
     (
         PolicyKind::Identity,

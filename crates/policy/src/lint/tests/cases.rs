@@ -381,6 +381,30 @@ cases! {
         r#"{"Effect":"Deny","Action":"*","Resource":"*","Condition":{"StringEquals":{"s3:album":"a"}}}"#
         r#"{"Effect":"Deny","Action":"*","Resource":"*","Condition":{"StringEquals":{"s3:ExistingObjectTag/album":"a"}}}"#
     }
+    StringLikeOperatorWithArnConditionKeys Identity {
+        r#"{"Effect":"Allow","Action":"s3:GetObject","Resource":"*","Condition":{"StringLike":{"aws:PrincipalArn":"arn:aws:iam::*:role/r"}}}"#
+        r#"{"Effect":"Allow","Action":"s3:GetObject","Resource":"*","Condition":{"ArnLike":{"aws:PrincipalArn":"arn:aws:iam::*:role/r"}}}"#
+    }
+    EquivalentToNullFalse Identity {
+        r#"{"Effect":"Allow","Action":"s3:GetObject","Resource":"*","Condition":{"StringLike":{"aws:SourceVpc":"*"}}}"#
+        r#"{"Effect":"Allow","Action":"s3:GetObject","Resource":"*","Condition":{"StringLike":{"aws:SourceVpc":"vpc-*"}}}"#
+    }
+    AllowWithUnsupportedTagConditionKeyForService Identity {
+        r#"{"Effect":"Allow","Action":"polly:GetLexicon","Resource":"*","Condition":{"StringEquals":{"aws:ResourceTag/team":"a"}}}"#
+        r#"{"Effect":"Allow","Action":"ec2:StartInstances","Resource":"*","Condition":{"StringEquals":{"aws:ResourceTag/team":"a"}}}"#
+    }
+    PassRoleWithStarInResource Identity {
+        r#"{"Effect":"Allow","Action":"iam:PassRole","Resource":"*","Condition":{"StringEqualsIfExists":{"iam:PassedToService":"ec2.amazonaws.com"}}}"#
+        r#"{"Effect":"Allow","Action":"iam:PassRole","Resource":"*","Condition":{"StringLike":{"iam:PassedToService":"ec2.*"}}}"#
+    }
+    InvalidServicePrincipalFormat Identity {
+        r#"{"Effect":"Allow","Action":"iam:PassRole","Resource":"*","Condition":{"StringEquals":{"iam:PassedToService":"ec2"}}}"#
+        r#"{"Effect":"Allow","Action":"iam:PassRole","Resource":"*","Condition":{"StringEquals":{"iam:PassedToService":"ec2.amazonaws.com"}}}"#
+    }
+    InvalidServicePrincipalFormat Identity {
+        r#"{"Effect":"Allow","Action":"iam:PassRole","Resource":"*","Condition":{"StringEquals":{"iam:PassedToService":"EC2.amazonaws.com"}}}"#
+        r#"{"Effect":"Allow","Action":"iam:PassRole","Resource":"*","Condition":{"StringEqualsIgnoreCase":{"iam:PassedToService":"EC2.amazonaws.com"}}}"#
+    }
     ResourceMismatch Identity {
         r#"{"Effect":"Allow","Action":["s3:GetObject","s3:ListBucket"],"Resource":"arn:aws:s3:::b/*"}"#
         r#"{"Effect":"Allow","Action":["s3:GetObject","s3:ListBucket"],"Resource":["arn:aws:s3:::b","arn:aws:s3:::b/*"]}"#
@@ -419,7 +443,7 @@ cases! {
     }
     TypeMismatch Identity {
         r#"{"Effect":"Deny","Action":"*","Resource":"*","Condition":{"StringEquals":{"aws:SecureTransport":"false"}}}"#
-        r#"{"Effect":"Deny","Action":"*","Resource":"*","Condition":{"NumericLessThan":{"aws:EpochTime":"1700000000"},"StringLike":{"aws:PrincipalArn":"arn:aws:iam::*:role/r"}}}"#
+        r#"{"Effect":"Deny","Action":"*","Resource":"*","Condition":{"NumericLessThan":{"aws:EpochTime":"1700000000"},"StringEquals":{"aws:PrincipalArn":"arn:aws:iam::123456789012:role/r"}}}"#
     }
     TypeMismatchBoolean Identity {
         r#"{"Effect":"Deny","Action":"*","Resource":"*","Condition":{"Bool":{"aws:SecureTransport":"no"}}}"#
