@@ -13,6 +13,7 @@ import urllib.error
 import urllib.request
 
 import botocore.exceptions
+from answers_limits import more_rows, presigned, raised_quotas
 from aws_clients import READS, TRUST, Cluster
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
@@ -157,7 +158,7 @@ def members(iam, of: dict[str, str]) -> list[str]:
     device = iam.create_virtual_mfa_device(VirtualMFADeviceName="phone", Path="/office/")["VirtualMFADevice"]["SerialNumber"]
     check("a device under another path", device.endswith(":mfa/office/phone"), device)
     iam.delete_virtual_mfa_device(SerialNumber=device)
-    left = [one["SerialNumber"].split(":")[-1] for one in iam.list_virtual_mfa_devices()["VirtualMFADevices"]]
+    left = [one["SerialNumber"].split(":")[-1] for one in iam.list_virtual_mfa_devices(AssignmentStatus="Unassigned")["VirtualMFADevices"]]
     check("the device of the same name", left == ["mfa/phone"], left)
     url = "https://example.eu.auth0.com/"
     provider = iam.create_open_id_connect_provider(Url=url, ClientIDList=["a"])["OpenIDConnectProviderArn"]
@@ -210,16 +211,18 @@ def main() -> None:
         process = started(sys.argv[1], folder)
         try:
             cluster = Cluster(f"{folder}/profile.toml")
-            iam = cluster.client("iam")
+            iam = cluster.client("iam", path="/read-your-writes")
             of = prepare(iam)
             sts = cluster.client("sts", keys=of["keys"])
-            wrong, tried = [], rows(iam, sts, of)
+            wrong, tried = [], rows(iam, sts, of) + more_rows(cluster, iam, sts)
             for call, parameters, *expected in tried:
                 code, status, sentence = answered(call, parameters)
                 same = sentence == expected[2] or sentence.startswith(f"{expected[2]} ")
                 if [code, status] != expected[:2] or not same:
                     wrong.append(f"{call.__name__} {parameters}\n  AWS: {expected}\n  we:  {[code, status, sentence]}")
             wrong += members(iam, of) + forms_of_sts(cluster, of)
+            presigned(cluster, sts)
+            raised_quotas(sys.argv[1], folder)
         finally:
             process.terminate()
             process.wait(60)

@@ -444,7 +444,7 @@ def devices(cluster: Cluster, iam) -> None:
     assert session(ahead + 1)
     iam.delete_access_key(UserName="mia", AccessKeyId=keys[0])
     iam.delete_user_policy(UserName="mia", PolicyName="own")
-    assert "MFA" in refused("DeleteConflict", 409, iam.delete_user, UserName="mia")
+    assert "remove tokens" in refused("DeleteConflict", 409, iam.delete_user, UserName="mia")
     refused("NoSuchEntity", 404, iam.deactivate_mfa_device, UserName="ada", SerialNumber=serial)
     iam.deactivate_mfa_device(UserName="mia", SerialNumber=serial)
     iam.delete_virtual_mfa_device(SerialNumber=serial)

@@ -52,7 +52,7 @@ def certificates(iam, pki: Pki) -> None:
     assert metadata["Arn"].endswith(":server-certificate/web/site") and metadata["ServerCertificateId"].startswith("ASCA"), made
     assert metadata["Expiration"] > metadata["UploadDate"] and made["Tags"] == [{"Key": "a", "Value": "1"}], made
     found = iam.get_server_certificate(ServerCertificateName="SITE")["ServerCertificate"]
-    assert found["CertificateBody"].strip() == pki.leaf_pem.strip() and found["CertificateChain"].strip() == pki.ca_pem.strip()
+    assert found["CertificateBody"] == pki.leaf_pem.strip() and found["CertificateChain"] == pki.ca_pem.strip()
     iam.upload_server_certificate(ServerCertificateName="curve", CertificateBody=pki.ec_pem, PrivateKey=pki.ec_key)
     iam.update_server_certificate(ServerCertificateName="site", NewServerCertificateName="place", NewPath="/")
     names = [m["ServerCertificateName"] for m in iam.list_server_certificates()["ServerCertificateMetadataList"]]

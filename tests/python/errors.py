@@ -453,9 +453,9 @@ def quotas(w: World):
         iam.create_policy_version(PolicyArn=w.policy, PolicyDocument=READS)
     yield "CreatePolicyVersion", "LimitExceeded", "up to 5 versions", {"PolicyArn": w.policy, "PolicyDocument": READS}
     yield "CreatePolicy", "LimitExceeded", "PolicySize: 6144", {"PolicyName": "x", "PolicyDocument": policy(6144)}
-    yield "PutUserPolicy", "LimitExceeded", "UserPolicySize: 2048", {"UserName": "u", "PolicyName": "x", "PolicyDocument": policy(2048)}
-    yield "PutGroupPolicy", "LimitExceeded", "GroupPolicySize: 5120", {"GroupName": "g", "PolicyName": "x", "PolicyDocument": policy(5120)}
-    yield "PutRolePolicy", "LimitExceeded", "RolePolicySize: 10240", {"RoleName": "r", "PolicyName": "x", "PolicyDocument": policy(10240)}
+    yield "PutUserPolicy", "LimitExceeded", "2048 bytes exceeded for user u", {"UserName": "u", "PolicyName": "x", "PolicyDocument": policy(2048)}
+    yield "PutGroupPolicy", "LimitExceeded", "5120 bytes exceeded for group g", {"GroupName": "g", "PolicyName": "x", "PolicyDocument": policy(5120)}
+    yield "PutRolePolicy", "LimitExceeded", "10240 bytes exceeded for role r", {"RoleName": "r", "PolicyName": "x", "PolicyDocument": policy(10240)}
     large = json.loads(TRUST)
     large["Statement"]["Condition"] = {"StringEquals": {"sts:ExternalId": "x" * 2048}}
     yield "CreateRole", "LimitExceeded", "ACLSizePerRole: 2048", {"RoleName": "x", "AssumeRolePolicyDocument": json.dumps(large)}

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyError, PolicyKind, PolicySource, aws};
 
 use crate::{
-    Command, DOCUMENT_BYTES_MAX, TAGS_MAX,
+    Command, DOCUMENT_BYTES_MAX, MANAGED_POLICY_MAX, TAGS_MAX,
     record::Tag,
     rejection::{Rejection, RejectionKind},
     resource::{Change, ChangeResource},
@@ -171,6 +171,10 @@ pub fn check_documents(command: &Command) -> Result<(), Rejection> {
     if text.is_empty() || text.len() > DOCUMENT_BYTES_MAX {
         return Ok(());
     }
+    // AWS measures a managed policy before it reads it.
+    if kind.is_none() && text.chars().filter(|c| !c.is_whitespace()).count() > MANAGED_POLICY_MAX {
+        return Err(Rejection::limit("PolicySize", MANAGED_POLICY_MAX));
+    }
     kind.map_or_else(|| aws::check_managed(text), |kind| aws::check(text, kind))
         .map_err(|e| malformed(&e))
 }
@@ -180,12 +184,12 @@ pub fn check_documents(command: &Command) -> Result<(), Rejection> {
 pub(crate) fn document(
     text: &str,
     kind: PolicyKind,
-    quota: &str,
     max: usize,
     version: u32,
+    too_long: impl FnOnce() -> Rejection,
 ) -> Result<PolicyDocument, Rejection> {
     if text.len() > DOCUMENT_BYTES_MAX {
-        return Err(Rejection::limit(quota, max));
+        return Err(too_long());
     }
     let document = if version >= WIDE_POLICIES {
         PolicyDocument::parse(text, kind)
@@ -193,7 +197,7 @@ pub(crate) fn document(
         PolicyDocument::parse_narrow(text, kind)
     };
     let document = document.map_err(|e| malformed(&e))?;
-    if document.counted_size() > max { Err(Rejection::limit(quota, max)) } else { Ok(document) }
+    if document.counted_size() > max { Err(too_long()) } else { Ok(document) }
 }
 
 /// A stored document, ready to decide. Documents were parsed before they were stored.

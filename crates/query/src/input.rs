@@ -21,7 +21,7 @@ pub(crate) fn read(api: &Api, operation: &Operation, form: &Form) -> Result<Fiel
     let Some(shape) = operation.input.and_then(|i| api.shape(i)) else {
         return Ok(Fields::new());
     };
-    let mut violations = Violations::default();
+    let mut violations = Violations::of(&operation.name);
     let fields = structure(api, shape, form, "", &mut violations)?;
     violations.finish()?;
     Ok(fields)

@@ -296,7 +296,8 @@ impl Step<'_> {
 
     fn trust_policy(&self, text: &str) -> Result<PolicyDocument, Rejection> {
         let max = self.account.quota(Quota::TRUST_POLICY);
-        validate::document(text, PolicyKind::Trust, Quota::TRUST_POLICY.name, max, self.version)
+        let too_long = || Rejection::limit(Quota::TRUST_POLICY.name, max);
+        validate::document(text, PolicyKind::Trust, max, self.version, too_long)
     }
 }
 

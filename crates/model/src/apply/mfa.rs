@@ -204,7 +204,7 @@ impl Step<'_> {
     /// Refuses to delete a user who has a device.
     pub(crate) fn check_no_mfa_device(&self, user: &str) -> Result<(), Rejection> {
         match self.account.mfa_devices_of(user).next() {
-            Some(_) => Err(Rejection::conflict("must deactivate MFA devices first")),
+            Some(_) => Err(Rejection::conflict("must remove tokens from principal first")),
             None => Ok(()),
         }
     }

@@ -64,8 +64,9 @@ impl Step<'_> {
     }
 
     fn check_managed(&self, text: &str) -> Result<(), Rejection> {
-        let (quota, max) = ("PolicySize", MANAGED_POLICY_MAX);
-        validate::document(text, PolicyKind::Identity, quota, max, self.version).map(|_| ())
+        let max = MANAGED_POLICY_MAX;
+        let too_long = || Rejection::limit("PolicySize", max);
+        validate::document(text, PolicyKind::Identity, max, self.version, too_long).map(|_| ())
     }
 
     pub(crate) fn create_policy(&mut self, c: &CreatePolicy) -> Answer {
@@ -235,17 +236,22 @@ impl Step<'_> {
             self.changes.delete(key);
             return Ok(Reply::Done(true));
         }
-        let (quota, max) = match kind {
-            EntityKind::User => ("UserPolicySize", USER_INLINE_MAX),
-            EntityKind::Group => ("GroupPolicySize", GROUP_INLINE_MAX),
-            EntityKind::Role => ("RolePolicySize", ROLE_INLINE_MAX),
+        let max = match kind {
+            EntityKind::User => USER_INLINE_MAX,
+            EntityKind::Group => GROUP_INLINE_MAX,
+            EntityKind::Role => ROLE_INLINE_MAX,
+        };
+        let too_long = || {
+            let (kind, name) = (kind.word(), &c.name);
+            let message = format!("Maximum policy size of {max} bytes exceeded for {kind} {name}");
+            Rejection::new(RejectionKind::LimitExceeded, message)
         };
         let document =
-            validate::document(&c.document, PolicyKind::Identity, quota, max, self.version)?;
+            validate::document(&c.document, PolicyKind::Identity, max, self.version, too_long)?;
         let used: usize =
             others().map(|i| i.document.chars().filter(|c| !c.is_whitespace()).count()).sum();
         if used + document.counted_size() > max {
-            return Err(Rejection::limit(quota, max));
+            return Err(too_long());
         }
         self.changes
             .put(key, &InlinePolicy { name: c.policy.clone(), document: c.document.clone() });

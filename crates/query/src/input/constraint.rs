@@ -15,11 +15,13 @@ pub(super) struct Violations {
     sentences: Vec<String>,
     /// Names of parameters that are no well-formed names.
     names: Vec<String>,
+    /// True if errors name neither a wrong value of an enum nor the allowed ones.
+    hides_enums: bool,
 }
 
 fn shown(shape: &Shape, value: &Value) -> String {
     let text = match value {
-        _ if shape.sensitive => "***Sensitive***".to_owned(),
+        _ if shape.sensitive => String::new(),
         Value::Text(text) => text.clone(),
         Value::Integer(number) => number.to_string(),
         Value::List(items) => {
@@ -46,10 +48,16 @@ fn measured(value: &Value) -> Option<(&'static str, i64)> {
 }
 
 impl Violations {
+    /// An empty list for a call of this operation.
+    pub(super) fn of(operation: &str) -> Self {
+        Self { hides_enums: operation == "UpdateServiceSpecificCredential", ..Self::default() }
+    }
+
     fn add(&mut self, value: &str, path: &str, constraint: &str) {
         if self.sentences.len() < NAMED_MAX {
+            let space = if value.is_empty() { "" } else { " " };
             self.sentences.push(format!(
-                "Value {value} at '{path}' failed to satisfy constraint: Member must {constraint}"
+                "Value{space}{value} at '{path}' failed to satisfy constraint: Member must {constraint}"
             ));
         }
     }
@@ -61,7 +69,11 @@ impl Violations {
 
     /// Checks one value against its shape; what is inside it is checked on its own.
     pub(super) fn check(&mut self, shape: &Shape, value: &Value, path: &str) {
-        let quoted = || format!("'{}'", shown(shape, value));
+        // AWS leaves out a value that is secret or empty.
+        let quoted = || {
+            let text = shown(shape, value);
+            if text.is_empty() { text } else { format!("'{text}'") }
+        };
         if let Some((what, n)) = measured(value) {
             if let Some(max) = shape.max.filter(|max| n > *max) {
                 self.add(&quoted(), path, &format!("have {what} less than or equal to {max}"));
@@ -72,6 +84,9 @@ impl Violations {
         }
         let Value::Text(text) = value else { return };
         if !shape.allowed.is_empty() && !shape.allowed.contains(text) {
+            if self.hides_enums {
+                return self.add("", path, "satisfy enum value set");
+            }
             let allowed = shape.allowed.join(", ");
             self.add(&quoted(), path, &format!("satisfy enum value set: [{allowed}]"));
         }

@@ -83,7 +83,7 @@ fn broken_constraints_are_told_in_awss_words() {
     check(
         "CreateLoginProfile",
         "UserName=ada&Password=%01",
-        "1 validation error detected: Value '***Sensitive***' at 'password' failed to satisfy constraint: Member must satisfy regular expression pattern: [\\u0009\\u000A\\u000D\\u0020-\\u00FF]+",
+        "1 validation error detected: Value at 'password' failed to satisfy constraint: Member must satisfy regular expression pattern: [\\u0009\\u000A\\u000D\\u0020-\\u00FF]+",
     );
     check(
         "CreateUser",

@@ -103,10 +103,11 @@ pub(super) async fn get_server(call: &Call<'_>) -> Outcome {
     let (seen, account) = call.read(Subject::Resource(SERVER, &name)).await?;
     let found = account.resource(SERVER, &name).ok_or_else(|| missing(SERVER, &name))?;
     let body = server_body(&found.value);
+    // AWS trims PEM texts. Terraform replaces a certificate that comes back untrimmed.
     let fields = Fields::new()
         .with("ServerCertificateMetadata", metadata(&account, &found.value))
-        .with("CertificateBody", body.certificate)
-        .with_text("CertificateChain", &body.chain);
+        .with("CertificateBody", body.certificate.trim())
+        .with_text("CertificateChain", body.chain.trim());
     call.seen(&seen, Fields::new().with("ServerCertificate", with_tags(fields, &found.value)))
 }
 
