@@ -1,0 +1,229 @@
+"""Prowler and ScoutSuite find the faults planted in one account, and pass a clean one.
+
+Usage: audit.py PROGRAM TOOLS; `run` installs the tools. The checks that fail in each account must
+be exactly those that are listed here.
+"""
+
+import csv
+import json
+import os
+import pathlib
+import subprocess
+import sys
+import tempfile
+import time
+
+from aws_clients import Cluster, allow, one_time_code
+
+AWS = "arn:aws:iam::aws:policy/"
+PASSWORD = "correct horse 9 Battery!"
+
+# These checks fail in the clean account too: only virtual MFA devices are served.
+UNMET = {
+    "prowler": {"iam_user_hardware_mfa_enabled"},
+    "scout": {"iam-root-account-no-hardware-mfa"},
+}
+# A node records the use of a key within a minute, so these checks may go either way.
+TIMED = {"iam_avoid_root_usage", "iam-root-account-used-recently"}
+# These checks find the faults of `plant`.
+PLANTED = {
+    "prowler": {
+        "iam_aws_attached_policy_no_administrative_privileges",
+        "iam_check_saml_providers_sts",
+        "iam_customer_attached_policy_no_administrative_privileges",
+        "iam_inline_policy_no_administrative_privileges",
+        "iam_inline_policy_no_full_access_to_cloudtrail",
+        "iam_inline_policy_no_full_access_to_kms",
+        "iam_inline_policy_no_wildcard_marketplace_subscribe",
+        "iam_no_custom_policy_permissive_role_assumption",
+        "iam_no_root_access_key",
+        "iam_password_policy_expires_passwords_within_90_days_or_less",
+        "iam_password_policy_lowercase",
+        "iam_password_policy_minimum_length_14",
+        "iam_password_policy_number",
+        "iam_password_policy_reuse_24",
+        "iam_password_policy_symbol",
+        "iam_password_policy_uppercase",
+        "iam_policy_attached_only_to_group_or_roles",
+        "iam_policy_no_full_access_to_cloudtrail",
+        "iam_policy_no_full_access_to_kms",
+        "iam_policy_no_wildcard_marketplace_subscribe",
+        "iam_role_access_not_stale_to_bedrock",
+        "iam_root_hardware_mfa_enabled",
+        "iam_root_mfa_enabled",
+        "iam_securityaudit_role_created",
+        "iam_support_role_created",
+        "iam_user_access_not_stale_to_bedrock",
+        "iam_user_administrator_access_policy",
+        "iam_user_hardware_mfa_enabled",
+        "iam_user_mfa_enabled_console_access",
+        "iam_user_no_setup_initial_access_key",
+        "iam_user_two_active_access_key",
+        "iam_user_with_temporary_credentials",
+    },
+    "scout": {
+        "iam-assume-role-lacks-external-id-and-mfa",
+        "iam-assume-role-policy-allows-all",
+        "iam-group-with-no-users",
+        "iam-managed-policy-allows-full-privileges",
+        "iam-password-policy-expiration-threshold",
+        "iam-password-policy-minimum-length",
+        "iam-password-policy-no-expiration",
+        "iam-password-policy-reuse-enabled",
+        "iam-root-account-no-hardware-mfa",
+        "iam-root-account-no-mfa",
+        "iam-root-account-with-active-keys",
+        "iam-user-with-inline-policies",
+        "iam-user-with-multiple-access-keys",
+        "iam-user-with-password-and-key",
+        "iam-user-without-mfa",
+    },
+}
+
+
+def trust(principal: dict, **rest) -> str:
+    statement = {"Effect": "Allow", "Principal": principal, "Action": "sts:AssumeRole", **rest}
+    return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
+
+
+def enable_device(iam, user: str) -> None:
+    device = iam.create_virtual_mfa_device(VirtualMFADeviceName=user)["VirtualMFADevice"]
+    step, seed = int(time.time()) // 30, device["Base32StringSeed"]
+    codes = {f"AuthenticationCode{n + 1}": one_time_code(seed, step + n) for n in range(2)}
+    iam.enable_mfa_device(UserName=user, SerialNumber=device["SerialNumber"], **codes)
+
+
+def add_auditor(iam) -> dict:
+    """Makes the user whose key the tools use."""
+    iam.create_group(GroupName="auditors")
+    iam.attach_group_policy(GroupName="auditors", PolicyArn=f"{AWS}IAMReadOnlyAccess")
+    iam.create_user(UserName="auditor")
+    iam.add_user_to_group(GroupName="auditors", UserName="auditor")
+    return iam.create_access_key(UserName="auditor")["AccessKey"]
+
+
+def harden(iam) -> None:
+    """Follows the CIS benchmark. The last step deletes the root user's key."""
+    root = iam.get_user()["User"]["Arn"]
+    kinds = ("Symbols", "Numbers", "UppercaseCharacters", "LowercaseCharacters")
+    iam.update_account_password_policy(
+        MinimumPasswordLength=14,
+        MaxPasswordAge=90,
+        PasswordReusePrevention=24,
+        **{f"Require{kind}": True for kind in kinds},
+    )
+    with_mfa = trust({"AWS": root}, Condition={"Bool": {"aws:MultiFactorAuthPresent": "true"}})
+    for policy in ("SecurityAudit", "AWSSupportAccess"):
+        iam.create_role(RoleName=policy, AssumeRolePolicyDocument=with_mfa)
+        iam.attach_role_policy(RoleName=policy, PolicyArn=AWS + policy)
+    # Prowler wants a role with SecurityAudit, and reports that policy's unused access to Bedrock.
+    unused = allow("bedrock:*").replace("Allow", "Deny")
+    arn = iam.create_policy(PolicyName="unused", PolicyDocument=unused)["Policy"]["Arn"]
+    iam.attach_role_policy(RoleName="SecurityAudit", PolicyArn=arn)
+    metadata = f"""<EntityDescriptor xmlns="urn:oasis:names:tc:SAML:2.0:metadata"
+        entityID="https://idp.example.com"><IDPSSODescriptor/>{" " * 1000}</EntityDescriptor>"""
+    iam.create_saml_provider(Name="staff", SAMLMetadataDocument=metadata)
+    iam.create_user(UserName="ada")
+    iam.add_user_to_group(GroupName="auditors", UserName="ada")
+    iam.create_login_profile(UserName="ada", Password=PASSWORD)
+    # The root user has the account's name.
+    for user in ("ada", "auditor", "clean"):
+        enable_device(iam, user)
+    iam.delete_access_key(AccessKeyId=iam.list_access_keys()["AccessKeyMetadata"][0]["AccessKeyId"])
+
+
+def plant(iam) -> None:
+    """Plants faults. The root user also keeps its key and gets no MFA device."""
+    iam.update_account_password_policy(MinimumPasswordLength=6)
+    iam.create_user(UserName="eve")
+    iam.create_login_profile(UserName="eve", Password=PASSWORD)
+    for _ in range(2):
+        iam.create_access_key(UserName="eve")
+    iam.attach_user_policy(UserName="eve", PolicyArn=f"{AWS}AdministratorAccess")
+    iam.put_user_policy(UserName="eve", PolicyName="all", PolicyDocument=allow("*"))
+    iam.create_group(GroupName="empty")
+    iam.create_role(RoleName="open", AssumeRolePolicyDocument=trust({"AWS": "*"}))
+    everything = iam.create_policy(PolicyName="all", PolicyDocument=allow("*"))["Policy"]["Arn"]
+    iam.attach_role_policy(RoleName="open", PolicyArn=everything)
+
+
+def environment(cluster: Cluster, key: dict, home: pathlib.Path) -> dict:
+    """A proxy that does not exist keeps the tools from calling anything but the cluster."""
+    return {
+        "PATH": os.environ["PATH"],
+        "HOME": str(home),
+        "AWS_ENDPOINT_URL": cluster.endpoint("n1")["aws"] + "/read-your-writes",
+        "AWS_DEFAULT_REGION": cluster.endpoint("n1")["region"],
+        "AWS_CA_BUNDLE": cluster.profile["ca"],
+        "AWS_ACCESS_KEY_ID": key["AccessKeyId"],
+        "AWS_SECRET_ACCESS_KEY": key["SecretAccessKey"],
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "http_proxy": "http://127.0.0.1:1",
+        "https_proxy": "http://127.0.0.1:1",
+        "no_proxy": "127.0.0.1,localhost",
+    }
+
+
+def run(tool: str, options: str, env: dict) -> None:
+    program = pathlib.Path(sys.argv[2], tool, "bin", tool).absolute()
+    words = [program, "aws", "--services", "iam", *options.split()]
+    done = subprocess.run(words, env=env, cwd=env["HOME"], capture_output=True, text=True)
+    assert done.returncode == 0, done.stdout + done.stderr
+
+
+def prowler(env: dict) -> tuple[set, set]:
+    """Returns the checks that judged something, and those that failed."""
+    region = env["AWS_DEFAULT_REGION"]
+    run("prowler", f"-f {region} -M csv -o . -F report -b --ignore-exit-code-3", env)
+    with open(f"{env['HOME']}/report.csv", newline="") as report:
+        rows = list(csv.DictReader(report, delimiter=";"))
+    failed = {row["CHECK_ID"] for row in rows if row["STATUS"] == "FAIL"}
+    return {row["CHECK_ID"] for row in rows}, failed
+
+
+def scout(env: dict) -> tuple[set, set]:
+    """Returns the rules that judged something, and those that failed."""
+    run("scout", f"--no-browser -r {env['AWS_DEFAULT_REGION']}", env)
+    (report,) = pathlib.Path(env["HOME"]).rglob("scoutsuite_results_*.js")
+    rules = json.loads(report.read_text().split("=", 1)[1])["services"]["iam"]["findings"]
+    failed = {name for name, rule in rules.items() if rule["flagged_items"]}
+    return {name for name, rule in rules.items() if rule["checked_items"]}, failed
+
+
+def audit(folder: pathlib.Path, name: str, prepare, expected: dict) -> bool:
+    """Makes an account and runs both tools. True if exactly the expected checks fail."""
+    home = folder / name
+    home.mkdir()
+    profile = home / "profile.toml"
+    create = ["account", "create", name, f"{name}@example.com", "--save-profile", profile]
+    subprocess.check_output([sys.argv[1], "--profile", folder / "data/profile.toml", *create])
+    cluster = Cluster(profile)
+    iam = cluster.client("iam", path="/read-your-writes")
+    env = environment(cluster, add_auditor(iam), home)
+    prepare(iam)
+    holds = True
+    for tool in (scout, prowler):
+        judged, failed = tool(env)
+        print(f"{tool.__name__}, {name} account: {len(failed)} of {len(judged)} checks fail")
+        for check in sorted((failed ^ expected[tool.__name__]) - TIMED):
+            print(f"  {check} should {'pass' if check in failed else 'fail'}")
+            holds = False
+    return holds
+
+
+def main() -> None:
+    with tempfile.TemporaryDirectory() as name:
+        folder = pathlib.Path(name)
+        words = [sys.argv[1], "dev", "--data", folder / "data", "--base-port", "0", "--print-ready"]
+        cluster = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
+        try:
+            assert cluster.stdout.readline() == b"ready\n", "the cluster did not start"
+            held = [audit(folder, "clean", harden, UNMET), audit(folder, "faulty", plant, PLANTED)]
+        finally:
+            cluster.terminate()
+            cluster.wait(60)
+    sys.exit(0 if all(held) else 1)
+
+
+if __name__ == "__main__":
+    main()
