@@ -113,8 +113,8 @@ mod tests {
 
     #[test]
     fn a_service_is_unknown_before_its_apply_version() {
-        role_at(MORE_SERVICES, "wafv2.amazonaws.com", "").unwrap();
-        role_at(MORE_SERVICES - 1, "wafv2.amazonaws.com", "").unwrap_err();
+        role_at(MORE_SERVICES, "lex.amazonaws.com", "").unwrap();
+        role_at(MORE_SERVICES - 1, "lex.amazonaws.com", "").unwrap_err();
         assert_eq!(rows(MORE_SERVICES - 1).count(), 76, "older versions never change");
     }
 
