@@ -18,9 +18,10 @@ from aws_clients import Cluster, allow, one_time_code
 AWS = "arn:aws:iam::aws:policy/"
 PASSWORD = "correct horse 9 Battery!"
 
-# These checks fail in the clean account too: only virtual MFA devices are served.
+# These checks fail in the clean account too. Tidegate serves no hardware MFA devices. Prowler
+# wants a role with SecurityAudit, and then reports that the role has never used Bedrock.
 UNMET = {
-    "prowler": {"iam_user_hardware_mfa_enabled"},
+    "prowler": {"iam_user_hardware_mfa_enabled", "iam_role_access_not_stale_to_bedrock"},
     "scout": {"iam-root-account-no-hardware-mfa"},
 }
 # A node records the use of a key within a minute, so these checks may go either way.
@@ -116,10 +117,6 @@ def harden(iam) -> None:
     for policy in ("SecurityAudit", "AWSSupportAccess"):
         iam.create_role(RoleName=policy, AssumeRolePolicyDocument=with_mfa)
         iam.attach_role_policy(RoleName=policy, PolicyArn=AWS + policy)
-    # Prowler wants a role with SecurityAudit, and reports that policy's unused access to Bedrock.
-    unused = allow("bedrock:*").replace("Allow", "Deny")
-    arn = iam.create_policy(PolicyName="unused", PolicyDocument=unused)["Policy"]["Arn"]
-    iam.attach_role_policy(RoleName="SecurityAudit", PolicyArn=arn)
     metadata = f"""<EntityDescriptor xmlns="urn:oasis:names:tc:SAML:2.0:metadata"
         entityID="https://idp.example.com"><IDPSSODescriptor/>{" " * 1000}</EntityDescriptor>"""
     iam.create_saml_provider(Name="staff", SAMLMetadataDocument=metadata)
