@@ -3,8 +3,8 @@
 use tidegate_policy::{Arn, PolicyKind};
 
 use crate::{
-    ATTACHED_MAX, EntityKind, GROUP_INLINE_MAX, Key, MANAGED_POLICY_MAX, POLICIES_MAX, PolicyState,
-    ROLE_INLINE_MAX, Reply, USER_INLINE_MAX, VERSIONS_MAX,
+    EntityKind, GROUP_INLINE_MAX, Key, MANAGED_POLICY_MAX, PolicyState, Quota, ROLE_INLINE_MAX,
+    Reply, USER_INLINE_MAX, VERSIONS_MAX,
     apply::{Answer, Step, check_etag, service_linked::check_unprotected},
     command::{
         Attach, CreatePolicy, CreatePolicyVersion, Delete, PolicyVersion as ChangeVersion,
@@ -64,8 +64,9 @@ impl Step<'_> {
     }
 
     fn check_managed(&self, text: &str) -> Result<(), Rejection> {
-        let (quota, max) = ("PolicySize", MANAGED_POLICY_MAX);
-        validate::document(text, PolicyKind::Identity, quota, max, self.version).map(|_| ())
+        let max = MANAGED_POLICY_MAX;
+        let too_long = || Rejection::limit("PolicySize", max);
+        validate::document(text, PolicyKind::Identity, max, self.version, too_long).map(|_| ())
     }
 
     pub(crate) fn create_policy(&mut self, c: &CreatePolicy) -> Answer {
@@ -81,9 +82,7 @@ impl Step<'_> {
             );
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
-        if self.account.policies.len() >= POLICIES_MAX {
-            return Err(Rejection::limit("PoliciesPerAccount", POLICIES_MAX));
-        }
+        self.account.check_room(Quota::POLICIES, self.account.policies.len())?;
         let policy = Policy {
             name: c.name.clone(),
             path,
@@ -203,11 +202,12 @@ impl Step<'_> {
             (true, false) => {
                 self.account.managed(&c.arn).ok_or_else(|| no_policy(&c.arn))?;
                 check_attachable(&c.arn)?;
-                if self.account.attached(kind, &lower).count() >= ATTACHED_MAX {
-                    let quota = ["PoliciesPerUser", "PoliciesPerGroup", "PoliciesPerRole"];
-                    let quota = quota.get(kind as usize - 1).copied().unwrap_or_default();
-                    return Err(Rejection::limit(quota, ATTACHED_MAX));
-                }
+                let quota = match kind {
+                    EntityKind::User => Quota::POLICIES_PER_USER,
+                    EntityKind::Group => Quota::POLICIES_PER_GROUP,
+                    EntityKind::Role => Quota::POLICIES_PER_ROLE,
+                };
+                self.account.check_room(quota, self.account.attached(kind, &lower).count())?;
                 self.changes.put(key, &Edge { created: self.time });
             }
             (false, true) => self.changes.delete(key),
@@ -236,17 +236,22 @@ impl Step<'_> {
             self.changes.delete(key);
             return Ok(Reply::Done(true));
         }
-        let (quota, max) = match kind {
-            EntityKind::User => ("UserPolicySize", USER_INLINE_MAX),
-            EntityKind::Group => ("GroupPolicySize", GROUP_INLINE_MAX),
-            EntityKind::Role => ("RolePolicySize", ROLE_INLINE_MAX),
+        let max = match kind {
+            EntityKind::User => USER_INLINE_MAX,
+            EntityKind::Group => GROUP_INLINE_MAX,
+            EntityKind::Role => ROLE_INLINE_MAX,
+        };
+        let too_long = || {
+            let (kind, name) = (kind.word(), &c.name);
+            let message = format!("Maximum policy size of {max} bytes exceeded for {kind} {name}");
+            Rejection::new(RejectionKind::LimitExceeded, message)
         };
         let document =
-            validate::document(&c.document, PolicyKind::Identity, quota, max, self.version)?;
+            validate::document(&c.document, PolicyKind::Identity, max, self.version, too_long)?;
         let used: usize =
             others().map(|i| i.document.chars().filter(|c| !c.is_whitespace()).count()).sum();
         if used + document.counted_size() > max {
-            return Err(Rejection::limit(quota, max));
+            return Err(too_long());
         }
         self.changes
             .put(key, &InlinePolicy { name: c.policy.clone(), document: c.document.clone() });

@@ -1,13 +1,13 @@
 //! Roles that belong to services: made, deleted, and kept from everybody else.
 
 use crate::{
-    EntityKind, Key, ROLES_MAX, Reply,
+    EntityKind, Key, Quota, Reply,
     apply::{Answer, Step},
     command::{CreateServiceLinkedRole, DeleteServiceLinkedRole},
     record::{Edge, Role},
     rejection::{Rejection, RejectionKind},
     resource::{Body, Resource, ResourceKind, RoleDeletion},
-    service_linked::{PATH, role},
+    service_linked::{PATH, role_at},
     validate,
 };
 
@@ -37,7 +37,7 @@ pub(super) fn check_path(path: &str) -> Result<(), Rejection> {
 
 impl Step<'_> {
     pub(crate) fn create_service_linked_role(&mut self, c: &CreateServiceLinkedRole) -> Answer {
-        let made = role(&c.service, &c.suffix)?;
+        let made = role_at(self.version, &c.service, &c.suffix)?;
         validate::description(&c.description)?;
         let lower = validate::name("roleName", &made.name, 64)?;
         if self.account.role(&lower).is_some() {
@@ -47,9 +47,7 @@ impl Step<'_> {
             );
             return Err(Rejection::new(RejectionKind::InvalidInput, message));
         }
-        if self.account.roles.len() >= ROLES_MAX {
-            return Err(Rejection::limit("RolesPerAccount", ROLES_MAX));
-        }
+        self.account.check_room(Quota::ROLES, self.account.roles.len())?;
         let role = Role {
             name: made.name,
             path: made.path,

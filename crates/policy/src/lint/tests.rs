@@ -102,7 +102,13 @@ fn a_block_of_addresses_is_written_as_it_is_read() {
 }
 
 /// Statements that AWS takes and that do what they say.
-const GOOD: [(PolicyKind, &str); 8] = [
+const GOOD: [(PolicyKind, &str); 10] = [
+    // The reference gives these two actions no resource.
+    (PolicyKind::Identity, r#""Action":"s3:ListAllMyBuckets","Resource":"arn:aws:s3:::*""#),
+    (
+        PolicyKind::Identity,
+        r#""Action":"acm:RequestCertificate","Resource":"arn:aws:acm:*:*:certificate/*""#,
+    ),
     // The reference lists these verbs with the resources of version 2 alone.
     (
         PolicyKind::Identity,
@@ -259,20 +265,22 @@ const OF_AWS: &[(LintCode, usize)] = &[
     (LintCode::VariableUnsupportedInElement, 1),
     (LintCode::AllowWithNotAction, 2),
     (LintCode::AllowWithNotResource, 7),
-    (LintCode::PassRoleWithStarInResource, 8),
+    (LintCode::PassRoleWithStarInResource, 13),
+    (LintCode::StringLikeOperatorWithArnConditionKeys, 15),
     (LintCode::ForAllValuesWithSingleValuedKey, 2),
     (LintCode::UnknownService, 332),
     (LintCode::UnknownAction, 987),
     (LintCode::UnknownResourceType, 97),
     (LintCode::UnknownConditionKey, 13),
-    (LintCode::ResourceMismatch, 861),
+    (LintCode::ResourceMismatch, 651),
     (LintCode::IrrelevantConditionKey, 6),
     (LintCode::UnsupportedActionForConditionKey, 85),
     (LintCode::CreateSlrWithStarInResource, 4),
     (LintCode::ForAnyValueWithSingleValuedKey, 2),
     (LintCode::TypeMismatch, 2),
     (LintCode::PolicySizeExceedsIdentityPolicyQuota, 84),
-    (LintCode::ResourceWithoutAction, 180),
+    (LintCode::EquivalentToNullFalse, 118),
+    (LintCode::ResourceWithoutAction, 152),
     (LintCode::RedundantAction, 48),
     (LintCode::RedundantResource, 179),
 ];
