@@ -107,6 +107,9 @@ impl Cluster {
     pub(super) fn mistake(&mut self, sim: &mut Sim<'_>, fault: &Fault, victims: &[u64]) -> bool {
         match (fault, victims) {
             (Fault::NewDisk(_), [a]) => self.replace_store(sim, *a, Copied::new()),
+            (Fault::ReadOnly(_), [_]) => {
+                self.disks(victims).iter().for_each(|m| m.disk.protect(true));
+            }
             (Fault::WrongKey(_), [a]) => self.restart_with(sim, *a, Some(Mistake::Key)),
             (Fault::Swap(..), [a, b]) => {
                 for (node, other) in [(*a, *b), (*b, *a)] {

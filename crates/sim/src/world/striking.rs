@@ -136,7 +136,7 @@ impl Cluster {
         self.office.lock().alone == Some(node)
     }
 
-    fn disks(&self, nodes: &[u64]) -> Vec<&Machine> {
+    pub(super) fn disks(&self, nodes: &[u64]) -> Vec<&Machine> {
         nodes.iter().filter_map(|n| self.machines.get(n)).collect()
     }
 
@@ -197,9 +197,6 @@ impl Cluster {
                 }
             }
             (Fault::FullDisk(_), _) => self.disks(victims).iter().for_each(|m| m.disk.fill(true)),
-            (Fault::ReadOnly(_), _) => {
-                self.disks(victims).iter().for_each(|m| m.disk.protect(true))
-            }
             // Both count once a sync has met them.
             (Fault::Torn(_), _) => {
                 for machine in self.disks(victims) {
@@ -337,7 +334,7 @@ impl Cluster {
                 self.disks(nodes).iter().for_each(|m| m.disk.fill(false));
             }
             (Fault::ReadOnly(_), nodes) => {
-                self.disks(nodes).iter().for_each(|m| m.disk.protect(false))
+                self.disks(nodes).iter().for_each(|m| m.disk.protect(false));
             }
             (Fault::Swap(..) | Fault::WrongKey(_), nodes) => {
                 for node in nodes {

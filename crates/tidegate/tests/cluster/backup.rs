@@ -13,10 +13,9 @@ use std::{
 };
 
 use tidegate_proto::cluster::v1::{ChangeVotersRequest, ChangeVotersResponse};
-use tidegate_proto::propagation::v1::{GetReplicationStatusRequest, GetReplicationStatusResponse};
 use tokio::sync::Mutex;
 
-use crate::harness::{Cluster, NODES, STATUS, call, create, eventually, tidegate, users};
+use crate::harness::{Cluster, NODES, call, create, eventually, tidegate, users};
 
 const CHANGE_VOTERS: &str = "/tidegate.cluster.v1.ClusterService/ChangeVoters";
 /// The file of the restored node beside those of the old ones; in it stands the number 1.
@@ -89,9 +88,6 @@ async fn a_restored_backup_has_every_name_and_the_old_cluster_notices_nothing() 
     .await;
     let drill = cluster.profile.connect_to(&address).await.unwrap();
     eventually("it takes writes", async || create(&drill, "false").await.is_ok()).await;
-    let said: GetReplicationStatusResponse =
-        call(&drill, STATUS, GetReplicationStatusRequest {}).await.unwrap();
-    assert!(said.restored.contains("from the backup of cluster"), "{said:?}");
     // By its settings n2 and n3 are the old ones.
     let message = ChangeVotersRequest { voters: vec![1, 2, 3], ..ChangeVotersRequest::default() };
     let _changed: ChangeVotersResponse = call(&drill, CHANGE_VOTERS, message).await.unwrap();

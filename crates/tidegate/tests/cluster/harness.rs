@@ -113,9 +113,11 @@ impl Drop for Cluster {
     }
 }
 
-/// The program.
+/// The program. `TIDEGATE_PROGRAM` names another build, such as a release build for timings.
 pub(crate) fn tidegate() -> Command {
-    Command::new(env!("CARGO_BIN_EXE_tidegate"))
+    Command::new(
+        std::env::var_os("TIDEGATE_PROGRAM").unwrap_or(env!("CARGO_BIN_EXE_tidegate").into()),
+    )
 }
 
 impl Cluster {

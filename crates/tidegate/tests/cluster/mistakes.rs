@@ -135,7 +135,7 @@ async fn make(cluster: &mut Cluster, mistake: Mistake, node: u64) {
         Mistake::Replaced => replace_disk(cluster, node),
         Mistake::Old => copy(&own, &folder(cluster, node)),
         Mistake::Swapped => {
-            refuses(cluster, node, "data", &other, &format!("and this node is n{node}")).await
+            refuses(cluster, node, "data", &other, &format!("and this node is n{node}")).await;
         }
         Mistake::WrongKey => {
             let key = cluster.path().join("other.key");
