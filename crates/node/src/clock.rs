@@ -65,6 +65,10 @@ impl Platform for ClusterClock {
         self.machine.entropy(buffer);
     }
 
+    fn node_at(&self, address: std::net::IpAddr) -> Option<tidegate_replica::NodeId> {
+        self.machine.node_at(address)
+    }
+
     fn tls(&self) -> bool {
         self.machine.tls()
     }

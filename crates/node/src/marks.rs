@@ -6,7 +6,8 @@
 //! store is an older copy, and its node votes in nothing until the groups have taken it out and in again: see
 //! [`crate::admission`]. If the count goes on while it asks, another node runs under its number.
 //!
-//! Only a node's own signature counts, so nobody can make another one doubt its store.
+//! Only a node's own signature counts, or the word of a voter of the directory: no read replica can
+//! make a node doubt its store.
 
 use std::{
     collections::BTreeMap,
@@ -21,6 +22,7 @@ use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
 use tidegate_proto::peer::v1::{RememberRequest, RememberResponse, SignedHistory, StoreMark};
+use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
@@ -190,17 +192,29 @@ async fn ask(core: &Core, mark: Option<StoreMark>, within: Duration) -> Answers 
         let request = request.clone();
         core.peers.call(*peer, within, |mut c| async move { c.remember(request).await })
     });
-    let answers = join_all(asked).await.into_iter().flatten();
-    let (marks, histories): (Vec<_>, Vec<_>) = answers.map(|a| (a.newest, a.histories)).unzip();
-    let is_own = |m: &StoreMark| {
-        m.node == core.me.0 && m.run != core.marks.run && core.vouching.has_signed(m)
-    };
-    let knowing = marks.iter().flatten().filter(|mark| mark.run == core.marks.run).count();
+    let answers =
+        peers.iter().zip(join_all(asked).await).filter_map(|(peer, a)| Some((*peer, a.ok()?)));
+    let (marks, histories): (Vec<_>, Vec<_>) = answers
+        .map(|(peer, a)| {
+            (a.newest.filter(|m| m.run == core.marks.run || is_own(core, peer, m)), a.histories)
+        })
+        .unzip();
+    let (present, earlier): (Vec<_>, Vec<_>) =
+        marks.into_iter().flatten().partition(|m| m.run == core.marks.run);
     Answers {
-        is_connected: 2 * knowing >= marks.len(),
-        newest: marks.into_iter().flatten().filter(is_own).max_by_key(order),
+        is_connected: 2 * present.len() >= histories.len(),
+        newest: earlier.into_iter().max_by_key(order),
         histories,
     }
+}
+
+/// True if a store under this node's number has made a mark that `peer` remembers. A copy does not
+/// know the keys of later stores; voters of the directory do, and vouch for all keys anyway.
+fn is_own(core: &Core, peer: NodeId, mark: &StoreMark) -> bool {
+    let view = core.views.load();
+    let vouches =
+        view.directory.placement(GroupId::DIRECTORY).is_some_and(|p| p.voters.contains(&peer.0));
+    mark.node == core.me.0 && (vouches || core.vouching.has_signed(mark))
 }
 
 /// Compares the histories that this node knows with those of all others, now.

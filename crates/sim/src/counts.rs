@@ -125,7 +125,7 @@ mod tests {
         assert!(counts.lines().lines().all(|line| read.read(line)));
         assert!(!read.read("seed 4: 200 writes"));
         assert_eq!(read, counts);
-        let all = HAPPENED.len() + KINDS.len() + rules().count();
+        let all = HAPPENED.len() + DRAWN + rules().count();
         assert_eq!(counts.iter().count(), all);
         assert_eq!(counts.missed().len(), all - 2);
     }

@@ -85,16 +85,20 @@ async fn one_trace_follows_a_change_across_nodes() {
     let (writing, deciding) =
         ("4bf92f3577b34da6a3ce929d0e0e4736", "0af7651916cd43dd8448eb211c80319c");
     let home = cluster.client(1).await;
-    let request = traced(&home, CREATE_USER, writing, user("ada"));
-    let _made: tidegate_proto::iam::v1::CreateUserResponse =
-        send(&home, CREATE_USER, request).await.unwrap();
     let far = cluster.client(5).await;
     let request = traced(&far, AUTHORIZE, deciding, question());
     let _decided: tidegate_proto::decision::v1::AuthorizeResponse =
         send(&far, AUTHORIZE, request).await.unwrap();
 
     let span = |name: &str, node: &str| (name.to_owned(), node.to_owned());
+    let mut made = 0;
     eventually("the spans are at the collector", async || {
+        // A catch-up may overtake a push, and carries no trace: then the next change shows it.
+        made += 1;
+        let request = traced(&home, CREATE_USER, writing, user(&format!("user{made}")));
+        let _made: tidegate_proto::iam::v1::CreateUserResponse =
+            send(&home, CREATE_USER, request).await.unwrap();
+
         let traces = collector.0.lock().unwrap();
         let (Some(write), Some(decision)) = (traces.get(writing), traces.get(deciding)) else {
             return false;
