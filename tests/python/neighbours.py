@@ -96,6 +96,10 @@ def hostile(profile: str, protos: str, key: Key, scale: int, ready, stop) -> Non
     with concurrent.futures.ThreadPoolExecutor(12) as pool:
         made = list(pool.map(lambda n: root.call("iam CreateUser", {"UserName": f"u{n}"}), range(users)))
         made += pool.map(make, range(devices))
+        if scale > 1:
+            list(pool.map(guess, range(devices)))
+            taken = sum(answer.ok for answer in pool.map(contain, range(10_000)))
+            print(f"it has guessed at each device, and got {taken} of 10000 quarantines", flush=True)
     print(f"the hostile account has {sum(answer.ok for answer in made)} users and devices, {providers} providers", flush=True)
     ready.set()
     threads = [threading.Thread(target=forever, args=one, daemon=True) for one in steps.items() for _ in range(4)]

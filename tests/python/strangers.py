@@ -4,7 +4,8 @@ Usage: strangers.py PROGRAM [SECONDS]. It starts a development cluster of its ow
 calls in peace, then from 200 addresses and at last from the good client's own: 2,000 idle connections at all three
 ports of the node, 50 that send a byte a second, and 20 of the worst unsigned requests a second. It ends with exit
 code 1 where the good client's slowest hundredth takes more than 100 ms, a call of his is refused, another node
-needs more than 2 s to connect, or the node's memory is not back within a tenth and 16 MiB a minute later.
+needs more than 2 s to connect, or the node's memory is not back within a tenth a minute later. Runs of less
+than 60 seconds get 16 MiB more.
 """
 
 import asyncio
@@ -232,10 +233,12 @@ def main() -> None:
                 before = before if sources else memory(process)
             # Connections that are over are taken down first.
             end = time.monotonic() + 60
-            while (after := memory(process)) > before * MEMORY_GROWTH_MAX + 16 and time.monotonic() < end:
+            # A short run ends before the memory of a new cluster has settled.
+            allowed = before * MEMORY_GROWTH_MAX + (0 if seconds >= 60 else 16)
+            while (after := memory(process)) > allowed and time.monotonic() < end:
                 time.sleep(1)
             print(f"{before} MiB before, {after} MiB after")
-            if after > before * MEMORY_GROWTH_MAX + 16:
+            if after > allowed:
                 wrong.append(f"memory grew from {before} to {after} MiB")
         finally:
             process.terminate()
