@@ -137,7 +137,7 @@ pub(crate) fn answer(core: &Core, request: RememberRequest) -> RememberResponse 
     let now = core.platform.monotonic();
     let (mut others, mut heard) = (core.marks.others.lock(), core.marks.heard.lock());
     let known = others.get(&request.node).cloned();
-    // Of two nodes with one number the connected one stays: a drill must not stop production.
+    // The connected node keeps its number, so that a drill does not stop production.
     let runs = heard.get(&request.node).is_some_and(|at| now.saturating_sub(*at) < AGAIN_WITHIN);
     let is_twin =
         |mark: &StoreMark| runs && known.as_ref().is_some_and(|k| k.run != mark.run && !k.ends);
