@@ -197,6 +197,11 @@ impl ClusterKey {
         self.issuer().is_some()
     }
 
+    /// The number of the node that holds this value.
+    pub fn node(&self) -> Option<u64> {
+        self.issuer.as_ref().map(|(node, _)| *node)
+    }
+
     pub(crate) fn issuer(&self) -> Option<(u64, &NodeKey)> {
         self.issuer.as_ref().filter(|(_, key)| key.is_known()).map(|(node, key)| (*node, &**key))
     }

@@ -261,6 +261,27 @@ fn recovery(samples: &[Sample], development: bool, found: &mut Findings) {
     }
 }
 
+/// Names the read replicas that open secrets: whoever takes one can sign as anybody.
+fn exposed(cluster: &DescribeClusterResponse, samples: &[Sample], found: &mut Findings) {
+    let votes =
+        |node: &str| cluster.groups.iter().flat_map(|g| &g.voters).any(|n| format!("n{n}") == node);
+    for sample in
+        samples.iter().filter(|sample| !cluster.development && !votes(&sample.own.node.node))
+    {
+        let node = &sample.own.node;
+        if node
+            .sealed_secrets
+            .iter()
+            .any(|s| s.sealing_key.is_empty() || node.sealing_keys.contains(&s.sealing_key))
+        {
+            let means = "this read replica opens the secrets of access keys: whoever takes it can sign as anybody";
+            let advice =
+                "give a `sealing_key` to the voters, and to no other node: docs/threat-model.md";
+            found.add(Level::Warn, "secrets", &sample.name, means.to_owned(), advice);
+        }
+    }
+}
+
 /// Sealing keys: whoever votes must be able to open what the others seal, and an old key is needed while something stands under it.
 fn sealing(cluster: Option<&DescribeClusterResponse>, samples: &[Sample], found: &mut Findings) {
     const CHECK: &str = "sealing key";
@@ -517,6 +538,9 @@ pub fn diagnose(
     }
     versions(samples, &mut found);
     sealing(cluster, samples, &mut found);
+    if let Some(cluster) = cluster {
+        exposed(cluster, samples, &mut found);
+    }
     recovery(samples, development, &mut found);
     trusts::trusts(samples, &mut found);
     found.0.sort_by_key(|f| core::cmp::Reverse(f.level));

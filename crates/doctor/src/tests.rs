@@ -269,3 +269,17 @@ fn nodes_that_want_different_recovery_keys_are_named() {
     let found = diagnose(None, &[none], &[], &[], NOW);
     assert!(found.iter().any(|f| f.check == "recovery key" && f.about == "cluster"), "{found:?}");
 }
+
+#[test]
+fn a_read_replica_that_opens_secrets_is_named() {
+    for (node, under, is_named) in
+        [(9, "", true), (9, "held", true), (9, "other", false), (1, "", false)]
+    {
+        let mut sample = sample(node);
+        sample.own.node.sealing_keys = vec!["held".to_owned()];
+        sample.own.node.sealed_secrets =
+            vec![SealedSecrets { sealing_key: under.to_owned(), secrets: 1 }];
+        let found = diagnose(Some(&cluster()), &[sample], &[], &[], NOW);
+        assert_eq!(found.iter().any(|f| f.check == "secrets"), is_named, "{node} {under}");
+    }
+}

@@ -266,6 +266,8 @@ commands! {
         quarantines: Vec<region::Quarantine> = (message, repeated, tag = "1");
         /// Sessions that are void.
         voids: Vec<region::VoidSessions> = (message, repeated, tag = "2");
+        /// Ids of imported quarantines whose writers are distrusted.
+        withdrawn: Vec<String> = (string, repeated, tag = "3");
     }
     /// Lifts quarantines.
     LiftQuarantine {

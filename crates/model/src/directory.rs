@@ -4,6 +4,7 @@ mod closing;
 mod keys;
 mod membership;
 mod recovery;
+mod trust;
 
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -29,10 +30,6 @@ use crate::{
 /// How many voters a group may have: an even number is no safer than the odd one before it.
 const VOTERS: [usize; 4] = [1, 3, 5, 7];
 
-/// Bytes of a public key of Ed25519.
-const SIGNING_KEY_BYTES: usize = 32;
-/// Keys that a node may have had: it gets another only when its store was lost.
-const SIGNING_KEYS_OF_NODE_MAX: u32 = 64;
 /// Partitions that an account may be of; empty: `aws`.
 const PARTITIONS: [&str; 4] = ["", "aws", "aws-cn", "aws-us-gov"];
 
@@ -117,6 +114,11 @@ impl DirectoryState {
     /// Where an account lives.
     pub fn account(&self, id: AccountId) -> Option<&AccountPlacement> {
         self.accounts.get(&id.as_u64()).map(|a| &**a)
+    }
+
+    /// True if an account of this number was closed.
+    pub fn was_closed(&self, account: u64) -> bool {
+        self.closed.contains(&account)
     }
 
     /// The keys that a node signs with, or did, the oldest first; also of a node that is a member no more.
@@ -304,19 +306,7 @@ impl DirectoryState {
             }
             Some(Command::SetIssuing(c)) => self.set_issuing(c, changes),
             Some(Command::SetClock(c)) => self.set_clock(c, changes),
-            Some(Command::VotersChanged(c)) => {
-                let placement = self.placements.get(&c.group).filter(|p| p.changes == c.change);
-                // A later change has its own end.
-                if let Some(placement) = placement {
-                    let settled = Placement {
-                        leaving: Vec::new(),
-                        settled: c.change,
-                        ..(**placement).clone()
-                    };
-                    changes.put(Key::Placement(c.group), &settled);
-                }
-                Ok(Reply::Done(true))
-            }
+            Some(Command::VotersChanged(c)) => Ok(self.voters_changed(time, c, changes)),
             Some(Command::ReserveAccount(c)) => self.reserve_account(time, c, changes),
             Some(Command::ReserveAccessKey(c)) => self.reserve_access_key(c, changes),
             Some(Command::CloseAccount(c)) => self.close_account(c.account, changes),
@@ -440,53 +430,24 @@ impl DirectoryState {
         Ok(Reply::Done(true))
     }
 
-    fn add_signing_key(
+    fn voters_changed(
         &self,
         time: u64,
-        system: bool,
-        c: &crate::membership::AddSigningKey,
+        c: &crate::command::VotersChanged,
         changes: &mut Changes,
-    ) -> Result<Reply, Rejection> {
-        if !system {
-            return Err(Rejection::invalid("Only a node itself names its signing key."));
+    ) -> Reply {
+        let placement = self.placements.get(&c.group).filter(|p| p.changes == c.change);
+        // A later change has its own end.
+        if let Some(placement) = placement {
+            let settled = Placement {
+                leaving: Vec::new(),
+                settled: c.change,
+                former: self.retired(&placement.former, placement.leaving.iter().copied(), time),
+                ..(**placement).clone()
+            };
+            changes.put(Key::Placement(c.group), &settled);
         }
-        if !self.nodes.contains_key(&c.node) {
-            return Err(Rejection::no_such("node", &format!("n{}", c.node)));
-        }
-        if c.public.len() != SIGNING_KEY_BYTES {
-            return Err(Rejection::invalid("A signing key has 32 bytes."));
-        }
-        match self.signing_keys.values().find(|k| k.public == c.public) {
-            Some(known) if known.node == c.node => return Ok(Reply::Done(true)),
-            Some(_) => return Err(Rejection::exists("SigningKey", "at another node")),
-            None => {}
-        }
-        let last = self.signing_keys_of(c.node).last();
-        let number = last.map_or(0, |key| key.number.saturating_add(1));
-        if number >= SIGNING_KEYS_OF_NODE_MAX {
-            return Err(Rejection::limit("SigningKeysPerNode", SIGNING_KEYS_OF_NODE_MAX as usize));
-        }
-        let barred = last.is_some_and(|key| key.barred);
-        let key =
-            SigningKey { node: c.node, number, public: c.public.clone(), registered: time, barred };
-        changes.put(Key::SigningKey(c.node, number), &key);
-        Ok(Reply::Done(true))
-    }
-
-    fn set_issuing(
-        &self,
-        c: &crate::membership::SetIssuing,
-        changes: &mut Changes,
-    ) -> Result<Reply, Rejection> {
-        let keys = self.signing_keys_of(c.node).collect::<Vec<_>>();
-        if keys.is_empty() {
-            return Err(Rejection::no_such("signing key of node", &format!("n{}", c.node)));
-        }
-        for key in keys.into_iter().filter(|k| k.barred == c.allowed) {
-            let changed = SigningKey { barred: !c.allowed, ..key.clone() };
-            changes.put(Key::SigningKey(c.node, key.number), &changed);
-        }
-        Ok(Reply::Done(true))
+        Reply::Done(true)
     }
 
     /// Sets the clock that the cluster goes by. It never goes back.

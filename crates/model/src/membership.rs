@@ -30,6 +30,12 @@ pub struct SetIssuing {
     /// Whether they count.
     #[prost(bool, tag = "2")]
     pub allowed: bool,
+    /// They count at every node, though this one does not vote.
+    #[prost(bool, tag = "3")]
+    pub everywhere: bool,
+    /// The node was taken. This is never undone.
+    #[prost(bool, tag = "4")]
+    pub distrust: bool,
 }
 
 /// Lets a node lead nothing and send clients elsewhere, or ends that.

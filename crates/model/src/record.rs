@@ -358,6 +358,23 @@ pub struct SigningKey {
     /// Whether sessions that it signed are void.
     #[prost(bool, tag = "5")]
     pub barred: bool,
+    /// Its sessions count at every node, though its node does not vote.
+    #[prost(bool, tag = "6")]
+    pub everywhere: bool,
+    /// Its node was taken: nobody hears it, and nothing that it wrote counts.
+    #[prost(bool, tag = "7")]
+    pub distrusted: bool,
+}
+
+/// A node that voted until a time.
+#[derive(Clone, Copy, PartialEq, Eq, Message)]
+pub struct FormerVoter {
+    /// Its number.
+    #[prost(uint64, tag = "1")]
+    pub node: u64,
+    /// Milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "2")]
+    pub until: u64,
 }
 
 /// Where a group of accounts lives.
@@ -384,6 +401,9 @@ pub struct Placement {
     /// Where its past generations ended: the log index of the last entry of each. The present generation is their number.
     #[prost(uint64, repeated, tag = "180")]
     pub ended: Vec<u64>,
+    /// Its former voters, while their sessions may last.
+    #[prost(message, repeated, tag = "200")]
+    pub former: Vec<FormerVoter>,
 }
 
 impl Placement {
@@ -441,6 +461,9 @@ pub struct AccountPlacement {
     /// to another account.
     #[prost(uint64, tag = "190")]
     pub closed: u64,
+    /// The voters of its former groups, while their sessions may last.
+    #[prost(message, repeated, tag = "200")]
+    pub former: Vec<FormerVoter>,
 }
 
 /// Where an account came from, in the group that it was moved to. From its last step on the account lives there.

@@ -22,7 +22,7 @@ pub use rules::{
     ISSUER_MAX, LIFTS_AT_ONCE_MAX, NODE_MAX, check_quarantine, check_quota, check_reason, may_lift,
     may_quarantine,
 };
-pub use standing::{is_void, quarantined, standing, void_before};
+pub use standing::{Claim, Judge, is_void, quarantined, standing, void_before};
 pub use state::{
     ABSENCE_MILLIS_MAX, LAST_USED_MILLIS_MAX, LastUses, RegionState, SESSION_MILLIS_MAX,
     quarantine_is_over, void_is_over,

@@ -42,6 +42,7 @@ const DAY_MILLIS: u64 = 86_400_000;
 struct Wish {
     group: Option<GroupId>,
     settled: bool,
+    optional: bool,
 }
 
 tokio::task_local! {
@@ -57,6 +58,8 @@ pub(crate) struct Destination {
     pub(crate) group: GroupId,
     /// Whether the change must be seen at this node before it is answered.
     pub(crate) settled: bool,
+    /// This node's own answer stands if no voter gives a good one.
+    pub(crate) optional: bool,
 }
 
 /// Runs a handler whose call can be carried, and gives where its call has to go on, if it has to.
@@ -65,13 +68,19 @@ pub(crate) async fn noting<F: Future>(handler: F) -> (F::Output, Option<Destinat
         let output = handler.await;
         (output, WISH.get().get())
     };
-    let (output, Wish { group, settled }) = WISH.scope(Cell::default(), noted).await;
-    (output, group.map(|group| Destination { group, settled }))
+    let (output, Wish { group, settled, optional }) = WISH.scope(Cell::default(), noted).await;
+    (output, group.map(|group| Destination { group, settled, optional }))
 }
 
 /// The present call has to go on at a voter of a group. Gives whether its door can see to that.
 pub(crate) fn want(group: GroupId) -> bool {
     WISH.try_with(|wish| wish.set(Wish { group: Some(group), ..wish.get() })).is_ok()
+}
+
+/// The present call has an answer, and a voter of a group would give a better one.
+pub(crate) fn prefer(group: GroupId) {
+    let _outside =
+        WISH.try_with(|wish| wish.set(Wish { group: Some(group), optional: true, settled: false }));
 }
 
 /// Whether the present call has to go on at a voter.
@@ -94,13 +103,14 @@ fn name_of(presented: &Presented, headers: &HeaderMap) -> String {
 
 /// Runs a call that another node brought, at a voter. The carrier brings it again when no answer
 /// came, perhaps to another voter; so its changes have request ids that follow from its signature,
-/// and are made once.
+/// and are made once. A call without a signature changes nothing.
 pub(crate) async fn brought<F: Future>(
-    presented: &Presented,
+    presented: Option<&Presented>,
     headers: &HeaderMap,
     call: F,
 ) -> F::Output {
-    BROUGHT.scope((name_of(presented, headers), Cell::new(0)), call).await
+    let name = presented.map(|presented| name_of(presented, headers));
+    BROUGHT.scope((name.unwrap_or_default(), Cell::new(0)), call).await
 }
 
 /// True within a call that another node brought: it goes on nowhere from here.
@@ -139,10 +149,10 @@ fn pairs(headers: &HeaderMap) -> Vec<Header> {
 }
 
 fn header_map(headers: Vec<Header>) -> Option<HeaderMap> {
-    let mut map = HeaderMap::with_capacity(headers.len());
+    let mut map = HeaderMap::try_with_capacity(headers.len()).ok()?;
     for Header { name, value } in headers {
         let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
-        map.append(name, HeaderValue::from_maybe_shared(value).ok()?);
+        map.try_append(name, HeaderValue::from_maybe_shared(value).ok()?).ok()?;
     }
     Some(map)
 }
@@ -188,12 +198,15 @@ pub(crate) fn again(
 /// Brings a call to a voter of a group, and its answer back. A call that is lost on its way, or
 /// whose answer is, goes to the next voter and round again, as long as the caller waits:
 /// [`brought`] makes that safe. `None`: the account came to a group of this node meanwhile, and the
-/// call is to be answered here after all.
+/// call is to be answered here after all. The same where the destination is optional.
 pub(crate) async fn carry(
     core: &Core,
     to: Destination,
     call: &CarriedCall,
 ) -> Result<Option<CarryResponse>, ServiceError> {
+    if to.optional {
+        return Ok(crate::sessions::from_voter(core, to.group, call).await);
+    }
     let mut group = to.group;
     let end = core.platform.monotonic() + core.patience();
     let mut last = elsewhere();

@@ -71,6 +71,9 @@ pub struct NodeConfig {
     /// voters of the directory that it knew were replaced, so that it believes nobody else. It ends once the directory is fresh.
     #[serde(skip)]
     pub relearn: bool,
+    /// Distrusts this node without an operator's key: for one start of a voter of the directory.
+    #[serde(skip)]
+    pub distrust: Option<u64>,
 }
 
 /// Addresses, `host:port`.
@@ -254,6 +257,8 @@ pub struct Limits {
     pub connections_max: usize,
     /// Calls of AWS clients that may be under way at a time. Past it they are refused with `Throttling`.
     pub calls_max: usize,
+    /// Bytes that are kept of one node's quarantines, of its void times, and of its last uses. The same at every node.
+    pub written_bytes_max: usize,
 }
 
 impl Default for Limits {
@@ -265,6 +270,7 @@ impl Default for Limits {
             staleness_hard_ms: 6 * 3_600_000,
             connections_max: 4_096,
             calls_max: 1_024,
+            written_bytes_max: 256 << 20,
         }
     }
 }
@@ -474,6 +480,9 @@ impl NodeConfig {
         }
         if self.limits.connections_max == 0 {
             return refuse("limits.connections_max", "at least one connection is needed");
+        }
+        if self.limits.written_bytes_max < 1 << 16 {
+            return refuse("limits.written_bytes_max", "quarantines need at least 65536 bytes");
         }
         if self.limits.calls_max == 0 {
             return refuse("limits.calls_max", "at least one call is needed");

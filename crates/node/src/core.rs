@@ -36,6 +36,7 @@ use crate::{
     machine::Digests,
     marks::Marks,
     operations, patience,
+    peer_door::PeerDoor,
     peers::{CallError, Peers},
     places::Places,
     platform::Platform,
@@ -88,6 +89,7 @@ pub(crate) struct Core {
     /// Work that takes a processor for long.
     pub(crate) heavy: Heavy,
     pub(crate) peers: Arc<Peers>,
+    pub(crate) peer_door: PeerDoor,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) cluster_key: ClusterKey,
     pub(crate) signing_keys: SigningKeyCache,

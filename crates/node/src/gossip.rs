@@ -91,6 +91,17 @@ pub(crate) enum Input {
     Status(oneshot::Sender<Status>),
 }
 
+impl Input {
+    /// True for a peer's message about what nodes write.
+    pub(crate) fn is_urgent(&self) -> bool {
+        match self {
+            Self::Said { message, .. } => message.is_urgent(),
+            Self::Refused { refused, .. } => refused.dot.origin.node().is_some(),
+            _ => false,
+        }
+    }
+}
+
 /// What the machine knows of one peer.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerStatus {
@@ -289,6 +300,8 @@ pub(crate) struct Driver {
     pub(crate) answers: VecDeque<Answer>,
     /// When what is over was looked for last.
     pub(crate) swept: Duration,
+    /// The time of the last look for displaced incarnations.
+    pub(crate) tended: Duration,
 }
 
 impl Driver {

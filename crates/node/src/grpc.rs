@@ -90,7 +90,7 @@ pub(crate) async fn serve_peers(
     stop: watch::Receiver<bool>,
 ) {
     let check = of_this_cluster(Arc::clone(&core));
-    let service = PeerServiceServer::new(peer::PeerHandler::new(core))
+    let service = PeerServiceServer::new(peer::Guarded(peer::PeerHandler::new(core)))
         .max_decoding_message_size(PEER_MESSAGE_MAX)
         .max_encoding_message_size(PEER_MESSAGE_MAX);
     let served = Server::builder()

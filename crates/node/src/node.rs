@@ -31,6 +31,7 @@ use crate::{
     core::{Core, OwnHealth, Standing},
     departure,
     dial::{Dialer, Greeting, incoming},
+    distrust,
     divergence::{self, Fences},
     federation::Issuers,
     forks::Forks,
@@ -42,6 +43,7 @@ use crate::{
     marks::{self, Marks},
     moves,
     operations::Moment,
+    peer_door::{PeerDoor, Refill},
     peers::{Me, Peers},
     places::Places,
     planting::{self, Planted},
@@ -194,6 +196,7 @@ async fn driver(core: &Arc<Core>, store: &NodeStore, clock: Clock, seed: u64) ->
         vouching: Arc::clone(&core.vouching),
         forgotten: false,
         answers: VecDeque::new(),
+        tended: Duration::ZERO,
         swept: core.platform.monotonic(),
     }
 }
@@ -232,6 +235,7 @@ impl Node {
         if let Some((group, version)) = upgrade::beyond(&view, max) {
             return Err(StartError::Version { group, version, max });
         }
+        distrust::check(&config, &view).map_err(StartError::Distrust)?;
         let clock = view.positions.clone();
         let admissions = Admissions::open(&store, &view).await?;
         let marks = Marks::open(&store, platform.as_ref())?;
@@ -266,6 +270,7 @@ impl Node {
             Arc::clone(&views),
             gossip.clone(),
             Arc::clone(&platform),
+            config.limits.written_bytes_max,
         );
         let region_lane = Arc::new(lane.await?);
         let node_key = Arc::new(vouching::signing_key(&store, platform.as_ref()).await?);
@@ -310,6 +315,7 @@ impl Node {
             open_calls: Places::new(OPEN_CALLS_MAX),
             calls: Shares::new((config.limits.calls_max / CALLS_PART).max(1)),
             heavy: Heavy::default(),
+            peer_door: PeerDoor::default(),
             peers: Arc::clone(&peers),
             metrics: Arc::clone(&metrics),
             cluster_key,
@@ -332,6 +338,9 @@ impl Node {
             config: config.clone(),
         });
         core.peers.set(&warden::places(&core, &core.views.load()));
+        if new && store.began_anew()? {
+            *core.peer_door.refill.lock() = Some(Refill::default());
+        }
         admission::look(&core).await?;
         let (stop, stopped) = watch::channel(false);
         let (close, closed) = watch::channel(false);
@@ -363,6 +372,7 @@ impl Node {
         tasks.push(tokio::spawn(founding::run(Arc::clone(&core))));
         tasks.push(tokio::spawn(voters::run(Arc::clone(&core))));
         tasks.push(tokio::spawn(upgrade::run(Arc::clone(&core))));
+        tasks.push(tokio::spawn(distrust::run(Arc::clone(&core))));
         tasks.push(tokio::spawn(sealing::run(Arc::clone(&core))));
         tasks.push(tokio::spawn(departure::run(Arc::clone(&core))));
         tasks.push(tokio::spawn(moves::run(Arc::clone(&core), store.clone())));

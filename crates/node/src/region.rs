@@ -3,25 +3,28 @@
 mod accesses;
 mod importer;
 mod last_used;
+mod ledger;
 mod proposals;
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
 use bytes::Bytes;
-use tidegate_model::region::RegionKey;
+use tidegate_model::region::{KEYS, RegionKey, RegionState};
 use tidegate_replica::{Clock, Dot, Frame, NodeId, Origin, Record, Stamp};
 use tidegate_service::{Reason, ServiceError};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tokio::sync::{Mutex, MutexGuard};
 
+use self::ledger::Ledger;
 use crate::{
     gossip::{Gossip, Input},
     platform::Platform,
     views::Views,
-    vouching::Vouching,
+    vouching::{Vouching, proof},
 };
 
 pub(crate) use accesses::of_path;
@@ -52,14 +55,23 @@ pub(crate) struct RegionLane {
     gossip: Gossip,
     platform: Arc<dyn Platform>,
     writing: Mutex<Writing>,
+    ledger: parking_lot::Mutex<Ledger>,
     /// Signs what is written.
     vouching: OnceLock<Arc<Vouching>>,
 }
 
-fn draw(platform: &dyn Platform) -> u32 {
+/// Draws an incarnation above `latest`. The clock orders those of stores that know nothing of each
+/// other, and chance keeps them apart.
+fn draw(platform: &dyn Platform, latest: u32) -> u32 {
+    /// 2020-01-01, in seconds since the Unix epoch.
+    const EPOCH: u64 = 1_577_836_800;
+    let seconds = u32::try_from((platform.real_wall().0 / 1_000).saturating_sub(EPOCH));
+    let floor = latest.max(seconds.unwrap_or_default());
     let mut bytes = [0; 4];
     platform.entropy(&mut bytes);
-    u32::from_le_bytes(bytes).max(1)
+    // Older builds drew from all numbers, so little room may be left.
+    let room = ((u32::MAX - floor) / 64).clamp(1, 1 << 20);
+    floor.saturating_add(1 + u32::from_le_bytes(bytes) % room)
 }
 
 /// Makes an incarnation the store's, durably.
@@ -88,19 +100,25 @@ impl RegionLane {
         views: Arc<Views>,
         gossip: Gossip,
         platform: Arc<dyn Platform>,
+        bytes_max: usize,
     ) -> Result<Self, StoreError> {
         let known = store.fact(INCARNATION)?.and_then(|row| <[u8; 4]>::try_from(&*row).ok());
         let incarnation = if let Some(bytes) = known {
             u32::from_be_bytes(bytes)
         } else {
-            let drawn = draw(platform.as_ref());
+            let drawn = draw(platform.as_ref(), 0);
             begin(&store, drawn).await?;
             drawn
         };
         let sequence = store.position(Origin::Node { node: me, incarnation })?;
         let writing = Writing { incarnation, sequence, told: sequence, pending: Vec::new() };
         let (writing, vouching) = (Mutex::new(writing), OnceLock::new());
-        Ok(Self { me, store, views, gossip, platform, writing, vouching })
+        let mut ledger = Ledger::new(bytes_max);
+        let _nothing = store.sweep(KEYS.0, KEYS.1, |record| {
+            ledger.count(record);
+            false
+        })?;
+        Ok(Self { me, store, views, gossip, platform, writing, ledger: ledger.into(), vouching })
     }
 
     /// From now on what is written is signed.
@@ -119,8 +137,12 @@ impl RegionLane {
     }
 
     /// Goes on under a fresh incarnation: peers have writes of the present one that this store has lost.
-    pub(crate) async fn reincarnate(&self, writing: &mut Writing) -> Result<u32, StoreError> {
-        let incarnation = draw(self.platform.as_ref());
+    pub(crate) async fn reincarnate(
+        &self,
+        writing: &mut Writing,
+        latest: u32,
+    ) -> Result<u32, StoreError> {
+        let incarnation = draw(self.platform.as_ref(), latest.max(writing.incarnation));
         begin(&self.store, incarnation).await?;
         *writing = Writing { incarnation, sequence: 0, told: 0, pending: Vec::new() };
         Ok(incarnation)
@@ -154,6 +176,10 @@ impl RegionLane {
         let mut records: Vec<Record> = writes.into_iter().filter_map(record).collect();
         if let Some(vouching) = self.vouching.get() {
             vouching.sign_own(&mut records);
+        }
+        if self.fit(&mut records).map_err(|e| failed(&e))?.is_some() && records.is_empty() {
+            let message = "this node has written all that `limits.written_bytes_max` allows: ask another node";
+            return Err(ServiceError::new(Reason::LimitExceeded, message));
         }
         let clock = Clock::from_iter([(origin, sequence)]);
         let (batch, _) = self.store.merge(&records, &clock, None).map_err(|e| failed(&e))?;
@@ -189,29 +215,96 @@ impl RegionLane {
         Ok(dot)
     }
 
-    /// Forgets what says nothing to anybody any more, here and in the view, while this node does not write.
-    pub(crate) fn sweep(&self) -> Result<(), StoreError> {
-        let Some(_paused) = self.pause() else { return Ok(()) };
-        let now = self.platform.wall().0;
-        let view = self.views.load();
+    /// Drops the records for which their writers have no room, and names one of those.
+    pub(crate) fn fit(&self, records: &mut Vec<Record>) -> Result<Option<Dot>, StoreError> {
+        let mut dropped = None;
+        if records.iter().all(|record| record.dot.origin.node().is_none()) {
+            return Ok(None);
+        }
+        for record in core::mem::take(records) {
+            let old = self.store.record(&record.key)?;
+            if self.ledger.lock().take(self.me, &record, old.as_ref()) {
+                records.push(record);
+            } else {
+                dropped = Some(record.dot);
+            }
+        }
+        Ok(dropped)
+    }
+
+    /// The origins of nodes that the store or the view has anything of, but for those that are `kept`.
+    pub(crate) fn strays(&self, kept: impl Fn(Origin) -> bool) -> BTreeSet<Origin> {
+        let (view, ledger) = (self.views.load(), self.ledger.lock());
+        let all = view.positions.iter().map(|(origin, _)| origin).chain(ledger.origins());
+        all.filter(|origin| !kept(*origin)).collect()
+    }
+
+    /// The writes of an earlier incarnation under keys that the present one has not written.
+    pub(crate) fn legacy(
+        &self,
+        writing: &Writing,
+        of: Origin,
+    ) -> Result<Vec<(RegionKey, Bytes)>, StoreError> {
+        let mut writes = Vec::new();
+        for record in self.store.page(of, 0, usize::MAX)?.records {
+            if let Some(((key, _), value)) = RegionKey::decode(&record.key).zip(record.value)
+                && let Some(own) = key.encode(self.origin(writing))
+                && self.store.record(&own)?.is_none()
+            {
+                writes.push((key, proof::part(&value).0));
+            }
+        }
+        Ok(writes)
+    }
+
+    /// The origin under which this node writes.
+    pub(crate) fn origin(&self, writing: &Writing) -> Origin {
+        Origin::Node { node: self.me, incarnation: writing.incarnation }
+    }
+
+    /// Forgets the `strays` and all that is over, in the store and in the view.
+    pub(crate) fn sweep(
+        &self,
+        _paused: &Writing,
+        strays: &BTreeSet<Origin>,
+    ) -> Result<(), StoreError> {
+        let apply = |batch: &Batch| match self.store.engine().apply(batch) {
+            Err(StoreError::Full { .. }) => Ok(()),
+            applied => applied,
+        };
+        for origin in strays {
+            apply(&self.store.forget(*origin)?)?;
+        }
+        let (now, view) = (self.platform.wall().0, self.views.load());
         let there = |account: u64, cell: &str| {
             let account = tidegate_policy::AccountId::from_u64(account).ok();
             // An account that has not come yet may have anything.
             account.and_then(|a| view.account(a).ok()).is_none_or(|a| a.has_credential(cell))
         };
-        let over =
-            |record: &Record| tidegate_model::region::RegionState::is_over(record, now, there);
-        let (from, to) = tidegate_model::region::KEYS;
-        let batch = self.store.sweep(from, to, over)?;
-        if batch.is_empty() {
+        // The view is made anew from the rest, so that it never holds more than the ledger counts.
+        let (mut region, mut ledger) = (RegionState::default(), self.ledger.lock());
+        ledger.clear();
+        let batch = self.store.sweep(KEYS.0, KEYS.1, |record| {
+            let is_over = RegionState::is_over(record, now, there);
+            if !is_over {
+                ledger.count(record);
+                let _told_when_it_came = region.absorb(record);
+            }
+            is_over
+        })?;
+        if batch.is_empty() && strays.is_empty() {
             return Ok(());
         }
-        tracing::info!(rows = batch.ops().len(), "what nodes wrote and is over was forgotten");
-        match self.store.engine().apply(&batch) {
-            Ok(()) | Err(StoreError::Full { .. }) => {}
-            Err(error) => return Err(error),
-        }
-        self.views.publish(|view| view.region.forget_what_is_over(now, there));
+        tracing::info!(
+            rows = batch.ops().len(),
+            origins = strays.len(),
+            "what nodes wrote and is over was forgotten"
+        );
+        apply(&batch)?;
+        self.views.publish(|view| {
+            view.region = region;
+            view.positions.retain(|origin| !strays.contains(&origin));
+        });
         Ok(())
     }
 }

@@ -23,6 +23,7 @@ use crate::{
     core::{Core, Standing},
     gossip::Input,
     machine::generations,
+    peer_door,
     peers::CallError,
     recovery::order::{self, Signed},
 };
@@ -36,7 +37,7 @@ const ANSWER_MAX: Duration = Duration::from_secs(4);
 /// Bytes of one frame that is handed over.
 const FRAME_BYTES: usize = 256 << 10;
 /// Frames of one call.
-const FRAMES: usize = 8;
+pub(crate) const FRAMES: usize = 8;
 
 /// Why a node could not return yet. It tries again.
 #[derive(Debug, thiserror::Error)]
@@ -58,7 +59,10 @@ enum NotYet {
 /// Sees to this node's return where a peer says that it was evicted.
 pub(crate) async fn run(core: Arc<Core>, store: NodeStore) {
     loop {
-        core.peers.suspected().await;
+        let waits = core.peer_door.refill.lock().as_ref().is_some_and(|r| r.generation.is_none());
+        if !waits {
+            core.peers.suspected().await;
+        }
         if let Err(error) = step(&core, &store).await {
             tracing::warn!(%error, "a peer says that this node was evicted");
         }
@@ -127,6 +131,9 @@ async fn step(core: &Core, store: &NodeStore) -> Result<(), NotYet> {
             NodeStanding::Evicted => begin_anew(core, store, peer, &answer.positions).await,
         };
         if done.is_ok() {
+            if let Some(refill) = core.peer_door.refill.lock().as_mut() {
+                refill.generation = newest;
+            }
             break;
         }
     }
@@ -238,8 +245,9 @@ pub(crate) async fn answer(
         (None, Some(_)) => NodeStanding::Removed,
         (None, None) => NodeStanding::Unspecified,
     };
+    let mut positions = Clock::default();
     if standing == NodeStanding::Evicted {
-        take(core, NodeId(request.node), request.frames).await?;
+        positions = take(core, NodeId(request.node), request.frames).await?;
         // Who speaks since a recovery of the directory, a node could not verify that learns it only from whom it knows: an older build.
         let first = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
         if request.readmit && (request.learns || core.origin(GroupId::DIRECTORY) == first) {
@@ -247,7 +255,7 @@ pub(crate) async fn answer(
             standing = NodeStanding::Member;
         }
     }
-    let positions = of_nodes(&core.views.load().positions);
+    positions.join(&of_nodes(&core.views.load().positions));
     let position = |(origin, sequence): (Origin, u64)| OriginPosition {
         origin: origin.to_bytes().to_vec().into(),
         sequence,
@@ -264,22 +272,30 @@ pub(crate) async fn answer(
 }
 
 /// Takes what a node hands over, and waits until it is in the view: durable, and on its way to everybody.
-async fn take(core: &Core, from: NodeId, frames: Vec<bytes::Bytes>) -> Result<(), Status> {
-    let mut reached = Clock::default();
+/// Gives the positions that it will never take, so that the node does not wait for them.
+async fn take(core: &Core, from: NodeId, frames: Vec<bytes::Bytes>) -> Result<Clock, Status> {
+    let view = core.views.load();
+    let (mut reached, mut passed) = (Clock::default(), Clock::default());
     for bytes in frames {
         let mut frame = match Message::decode(bytes) {
             Ok(Message::Push { frame, .. }) if frame.origin.group().is_none() => frame,
             _ => return Err(Status::invalid_argument("what is handed over is none of a node's")),
         };
-        if !core.vouching.check_handed_over(from, &mut frame) {
-            tracing::warn!(%from, origin = ?frame.origin, "what is handed over in another node's name is not signed");
-            continue;
+        let (origin, offered) = (frame.origin, frame.upto);
+        let is_taken = !view.positions.supersedes(origin)
+            && peer_door::gossip::check_frame(core, &view, &frame).is_ok()
+            && core.vouching.check_handed_over(from, &mut frame);
+        if !is_taken || frame.upto < offered {
+            tracing::warn!(%from, %origin, "not all that a node hands over is proven");
+            passed.advance(origin, u64::MAX);
         }
-        reached.advance(frame.origin, frame.upto);
-        core.gossip.tell_urgent(Input::HandedOver(frame)).await;
+        if is_taken {
+            reached.advance(origin, frame.upto);
+            core.gossip.tell_urgent(Input::HandedOver(frame)).await;
+        }
     }
     let _as_far_as_it_goes = core.views.covering(&reached, ANSWER_MAX).await;
-    Ok(())
+    Ok(passed)
 }
 
 async fn readmit(core: &Core, node: u64) -> Result<(), ServiceError> {

@@ -173,8 +173,7 @@ impl Vouching {
 
     /// Whether a node may speak in a group: it votes there, leaves, or begins the group anew and the directory does not say so yet.
     fn speaks(&self, view: &View, group: GroupId, node: u64) -> bool {
-        let votes =
-            view.directory.placement(group).is_some_and(|p| p.speakers().any(|n| n == node));
+        let votes = view.directory.votes(node, group);
         let begins = || {
             let beside = self.beside.get()?;
             Some(beside.recoveries.seed(view, group)? == NodeId(node))

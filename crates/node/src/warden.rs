@@ -96,7 +96,7 @@ pub(crate) fn places(core: &Core, view: &View) -> BTreeMap<NodeId, Place> {
             places.insert(NodeId(node.id), Place { region, address: node.peer_address.clone() });
         }
     }
-    places.remove(&core.me);
+    places.retain(|node, _| *node != core.me && !view.directory.is_distrusted(node.0));
     places
 }
 

@@ -74,6 +74,13 @@ impl CompiledPolicy {
         self.statements.iter().any(CompiledStatement::is_compared_anew)
     }
 
+    /// True if an allow names the action, for whatever resource and under whatever conditions.
+    pub fn may_allow(&self, request: &Request<'_>) -> bool {
+        self.statements
+            .iter()
+            .any(|s| s.effect == crate::StatementEffect::Allow && s.covers_action(request))
+    }
+
     /// True where a statement has a condition or a variable.
     pub(crate) fn asks_for_context(&self) -> bool {
         self.statements.iter().any(CompiledStatement::asks_for_context)

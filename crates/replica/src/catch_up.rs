@@ -188,6 +188,29 @@ impl Pulls {
         if self.under_way.contains_key(&origin) || count >= PULLS_MAX {
             return None;
         }
+        Some(self.start(now, origin, from, after, retries))
+    }
+
+    /// Begins a pull in the place of the one under way. Other sources can't use up the places of this one.
+    pub(crate) fn take_over(
+        &mut self,
+        now: Duration,
+        origin: Origin,
+        from: NodeId,
+        after: u64,
+    ) -> Option<Question> {
+        let count = self.under_way.values().filter(|pull| pull.from == from).count();
+        (count < PULLS_MAX).then(|| self.start(now, origin, from, after, RETRIES))
+    }
+
+    fn start(
+        &mut self,
+        now: Duration,
+        origin: Origin,
+        from: NodeId,
+        after: u64,
+        retries: u32,
+    ) -> Question {
         let mut pull = Pull {
             from,
             nonce: 0,
@@ -209,7 +232,7 @@ impl Pulls {
         self.nonce += 1;
         let question = pull.ask(origin, self.nonce);
         self.under_way.insert(origin, pull);
-        Some(question)
+        question
     }
 
     /// Takes a page. Pages that nobody asked for or that come twice change nothing; those that come early wait for their turn.

@@ -1,8 +1,8 @@
 //! Version vectors: up to which sequence of each origin a node has everything.
 
-use core::cmp::Ordering;
+use core::cmp::{Ordering, Reverse};
 
-use crate::{Dot, GroupId, Origin, lattice::Lattice};
+use crate::{Dot, GroupId, INCARNATIONS_MAX, Origin, lattice::Lattice};
 
 /// For each origin the sequence up to which everything is there, without gaps. Joins form a lattice.
 ///
@@ -67,6 +67,28 @@ impl Clock {
         self.0.is_empty()
     }
 
+    /// Keeps only these origins.
+    pub fn retain(&mut self, keep: impl Fn(Origin) -> bool) {
+        self.0.retain(|(origin, _)| keep(*origin));
+        self.0.shrink_to_fit();
+    }
+
+    /// True if the clock has [`INCARNATIONS_MAX`] later incarnations of the origin's node.
+    pub fn supersedes(&self, origin: Origin) -> bool {
+        let Some(node) = origin.node() else { return false };
+        let later = self.0.partition_point(|(other, _)| *other <= origin);
+        self.0
+            .get(later + INCARNATIONS_MAX - 1)
+            .is_some_and(|(other, _)| other.node() == Some(node))
+    }
+
+    /// Drops the incarnations that it [supersedes](Self::supersedes).
+    pub fn trim(&mut self) {
+        if self.iter().any(|(origin, _)| self.supersedes(origin)) {
+            *self = self.iter().filter(|(origin, _)| !self.supersedes(*origin)).collect();
+        }
+    }
+
     /// Forgets what `other` covers.
     pub(crate) fn retain_ahead_of(&mut self, other: &Self) {
         self.0.retain(|(origin, sequence)| *sequence > other.get(*origin));
@@ -112,11 +134,11 @@ impl Lattice for Clock {
 
 impl FromIterator<(Origin, u64)> for Clock {
     fn from_iter<I: IntoIterator<Item = (Origin, u64)>>(positions: I) -> Self {
-        let mut clock = Self::default();
-        for (origin, sequence) in positions {
-            clock.advance(origin, sequence);
-        }
-        clock
+        let mut all: Vec<_> = positions.into_iter().filter(|(_, sequence)| *sequence > 0).collect();
+        all.sort_unstable_by_key(|(origin, sequence)| (*origin, Reverse(*sequence)));
+        all.dedup_by_key(|(origin, _)| *origin);
+        all.shrink_to_fit();
+        Self(all)
     }
 }
 

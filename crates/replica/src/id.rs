@@ -81,6 +81,14 @@ pub enum Origin {
 }
 
 impl Origin {
+    /// The node that writes, unless a group does.
+    pub fn node(self) -> Option<NodeId> {
+        match self {
+            Self::Node { node, .. } => Some(node),
+            Self::Group { .. } => None,
+        }
+    }
+
     /// The group, where a group writes.
     pub fn group(self) -> Option<GroupId> {
         match self {

@@ -6,8 +6,11 @@ use std::{
     sync::Arc,
 };
 
-use bytes::Bytes;
-use foca::{Config, Foca, Identity, Notification, PeriodicParams, PostcardCodec, Runtime, Timer};
+use bytes::{Buf, BufMut, Bytes};
+use foca::{
+    Codec, Config, Foca, Header, Identity, Member, Notification, PeriodicParams, PostcardCodec,
+    Runtime, Timer,
+};
 use rand::{SeedableRng, rngs::StdRng};
 use serde::{Deserialize, Serialize};
 
@@ -69,6 +72,8 @@ pub(crate) struct Liveness {
     timers: BTreeMap<(Duration, u64), Timer<Identified>>,
     submitted: u64,
     alive: BTreeSet<NodeId>,
+    /// The members that answered a ping lately, and when. No rumour of a third node outweighs that.
+    answered: BTreeMap<NodeId, Duration>,
     announced: BTreeMap<NodeId, Duration>,
     me: NodeId,
     members: Arc<Members>,
@@ -89,6 +94,9 @@ const ANNOUNCE_EVERY: Duration = Duration::from_secs(1);
 /// Members that are called in that time: whoever answers names others, so that few calls make all known. A cluster of thousands that starts
 /// at once would else begin with millions of them.
 const ANNOUNCES_MAX: usize = 32;
+
+/// A member that answered a ping is alive for this long.
+const ANSWER_LASTS: Duration = Duration::from_millis(1_500);
 
 fn config() -> Config {
     let mut config = Config::simple();
@@ -117,6 +125,7 @@ impl Liveness {
             timers: BTreeMap::new(),
             submitted: 0,
             alive: BTreeSet::new(),
+            answered: BTreeMap::new(),
             announced: BTreeMap::new(),
             me,
             members: Arc::default(),
@@ -127,7 +136,30 @@ impl Liveness {
 
     /// Whether a node was heard of and is not thought dead.
     pub(crate) fn is_alive(&self, node: NodeId) -> bool {
-        self.alive.contains(&node)
+        self.alive.contains(&node) || self.answered.contains_key(&node)
+    }
+
+    /// Notes that a member has answered a ping.
+    pub(crate) fn answered(&mut self, now: Duration, node: NodeId) {
+        self.answered.insert(node, now);
+    }
+
+    /// A packet without its rumours of strangers, whom foca would remember and probe. `None`: it can't
+    /// be read, or names another sender.
+    fn cleaned(&self, from: NodeId, packet: &[u8]) -> Option<Vec<u8>> {
+        let mut rest = packet;
+        let header: Header<Identified> = PostcardCodec.decode_header(&mut rest).ok()?;
+        let mut clean = packet.get(..packet.len() - rest.len())?.to_vec();
+        if let Ok(count) = rest.try_get_u16() {
+            let rumours = (0..count).map(|_| PostcardCodec.decode_member(&mut rest).ok());
+            let mut rumours: Vec<Member<Identified>> = rumours.collect::<Option<_>>()?;
+            rumours.retain(|member| self.members.contains(NodeId(member.id().node)));
+            clean.put_u16(u16::try_from(rumours.len()).ok()?);
+            for member in &rumours {
+                PostcardCodec.encode_member(member, &mut clean).ok()?;
+            }
+        }
+        (header.src.node == from.0).then_some(clean)
     }
 
     fn settle(&mut self, now: Duration, effects: Effects) -> Vec<(NodeId, Bytes)> {
@@ -150,14 +182,21 @@ impl Liveness {
     }
 
     /// Takes a packet. A packet that can't be read is dropped.
-    pub(crate) fn receive(&mut self, now: Duration, packet: &[u8]) -> Vec<(NodeId, Bytes)> {
+    pub(crate) fn receive(
+        &mut self,
+        now: Duration,
+        from: NodeId,
+        packet: &[u8],
+    ) -> Vec<(NodeId, Bytes)> {
+        let Some(packet) = self.cleaned(from, packet) else { return Vec::new() };
         let mut effects = Effects::default();
-        let _unreadable = self.foca.handle_data(packet, &mut effects).is_err();
+        let _unreadable = self.foca.handle_data(&packet, &mut effects).is_err();
         self.settle(now, effects)
     }
 
     /// Lets time pass.
     pub(crate) fn tick(&mut self, now: Duration) -> Vec<(NodeId, Bytes)> {
+        self.answered.retain(|_, at| now < *at + ANSWER_LASTS);
         let mut packets = Vec::new();
         while let Some(entry) = self.timers.first_entry() {
             if entry.key().0 > now {

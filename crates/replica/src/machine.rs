@@ -3,6 +3,7 @@
 mod catching_up;
 mod config;
 mod generations;
+mod incarnations;
 mod losing;
 mod merging;
 mod output;
@@ -20,6 +21,7 @@ use std::{
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
 pub use config::{Member, ReplicaConfig};
+pub use incarnations::INCARNATIONS_MAX;
 pub use output::{
     Alarm, Answer, CaughtUp, ConfirmId, Counters, Lane, MergeBatch, MergeId, Output, Replaced,
 };
@@ -49,6 +51,8 @@ struct PeerState {
     ahead: Clock,
     /// What it said to decide on.
     published: Clock,
+    /// The positions of its own writing and groups that this node lacked at a time.
+    offered: Option<Box<(Duration, Clock)>>,
     trips: RoundTrips,
     heard: Option<Duration>,
     /// The position of each group at which its digest was last found to differ.
@@ -72,11 +76,13 @@ impl PeerState {
 
     fn has_merged(&mut self, merged: &Clock) {
         self.ahead.join(merged);
+        self.ahead.trim();
         self.ahead.retain_ahead_of(&self.published);
     }
 
     fn has_published(&mut self, published: &Clock) {
         self.published.join(published);
+        self.published.trim();
         self.ahead.retain_ahead_of(&self.published);
     }
 }
@@ -129,7 +135,10 @@ pub struct Replica {
     /// Whether only its writer and voters are believed that what a node wrote is complete.
     strict: bool,
     /// Up to where others told what a node wrote: its records are merged, and its clock stands.
-    hearsay: BTreeMap<Origin, u64>,
+    hearsay: BTreeMap<(Origin, NodeId), u64>,
+    incarnations: BTreeMap<NodeId, incarnations::Incarnations>,
+    /// The time of the last tick.
+    now: Duration,
     /// Origins of which an unverified state is half in the store: nothing of them is taken until the node starts anew.
     stuck: BTreeSet<Origin>,
     /// Everything merged, durable or not.
@@ -161,7 +170,8 @@ pub struct Replica {
 impl Replica {
     /// A machine that starts from the clock that its store had. `seed` must differ from start to start: nonces come from it, and an
     /// echo of an earlier life must not answer a question of this one.
-    pub fn new(config: ReplicaConfig, clock: Clock, seed: u64) -> Self {
+    pub fn new(config: ReplicaConfig, mut clock: Clock, seed: u64) -> Self {
+        clock.trim();
         let mut rng = StdRng::seed_from_u64(seed);
         let number = rng.random_range(0..u64::MAX / 2);
         Self {
@@ -172,6 +182,8 @@ impl Replica {
             validator: None,
             strict: false,
             hearsay: BTreeMap::new(),
+            incarnations: incarnations::of_clock(&clock),
+            now: Duration::ZERO,
             stuck: BTreeSet::new(),
             merged: clock.clone(),
             durable: clock.clone(),
@@ -288,6 +300,7 @@ impl Replica {
         }
         self.merged.advance(dot.origin, dot.sequence);
         self.durable.advance(dot.origin, dot.sequence);
+        self.place(dot.origin);
         self.propagation.committed(at, dot);
         let whole = frame.size() <= PUSH_BYTES_MAX;
         for to in self.others() {
@@ -337,7 +350,7 @@ impl Replica {
                 self.staleness.echoed(from, nonce, &positions, &self.published);
             }
             Message::Swim(packet) => {
-                let packets = self.liveness.receive(now, &packet);
+                let packets = self.liveness.receive(now, from, &packet);
                 self.swim(packets);
             }
         }
@@ -394,16 +407,6 @@ impl Replica {
         match origin.group() {
             Some(group) => self.own.contains(&group),
             None => self.own_node == Some(origin),
-        }
-    }
-
-    /// A peer has writes of this node that this node has not: its store lost what it had promised. It must not number on from there.
-    fn look_for_forgotten(&mut self, from: NodeId, clock: &Clock) {
-        let Some(origin) = self.own_node else { return };
-        let sequence = clock.get(origin);
-        if sequence > self.merged.get(origin) {
-            self.own_node = None;
-            self.alarm(Alarm::Forgotten { from, dot: Dot { origin, sequence } });
         }
     }
 

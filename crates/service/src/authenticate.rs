@@ -7,8 +7,11 @@ use tidegate_authn::{
     SessionTag, SigningKey, SigningKeyCache,
 };
 use tidegate_model::{
-    AccountState, CallerRef, Need, Resolved, Subject, command::caller_kind, record::Tag,
-    region::CLOCK_SKEW_MAX_MILLIS, version::FOUND_ENTITIES,
+    AccountState, CallerRef, Need, Resolved, Subject,
+    command::caller_kind,
+    record::Tag,
+    region::CLOCK_SKEW_MAX_MILLIS,
+    version::{FOUND_ENTITIES, VOTERS_SPEAK},
 };
 use tidegate_policy::{AccountId, Action, Arn, Context, Organization, Request, UnixMillis};
 use tidegate_replica::GroupId;
@@ -64,10 +67,21 @@ fn is_late(view: &View, node: u64, at: u64) -> bool {
     gone.is_some_and(|gone| at > gone.at)
 }
 
+/// True if a session that `node` began counts at other nodes, too.
+pub(crate) fn counts_everywhere(view: &View, node: u64, session: &Session) -> bool {
+    let directory = &view.directory;
+    directory.version() < VOTERS_SPEAK
+        || AccountId::from_u64(session.account).is_ok_and(|account| {
+            directory.issues_everywhere(node, account)
+                || directory.spoke_for(node, account, session.issued, session.expires)
+        })
+}
+
 /// Refuses a session that none of the cluster's nodes issued: to seal its token takes the key of the cluster, which all nodes have; to
 /// sign it takes the key of one node, which the directory names.
 fn check_issuer(
     view: &View,
+    me: Option<u64>,
     cache: &SigningKeyCache,
     session: &Session,
     issued: Option<&Issued>,
@@ -90,6 +104,12 @@ fn check_issuer(
         }
         Some(_) if is_late(view, issued.node, session.issued) => {
             refuse(format!("node n{} was taken out before it issued the session", issued.node))
+        }
+        Some(_) if me != Some(issued.node) && !counts_everywhere(view, issued.node, session) => {
+            refuse(format!(
+                "node n{} began the session without a voter, so it counts only there and changes nothing: ask for a new session",
+                issued.node
+            ))
         }
         Some(key) if !cache.is_issued(issued, &key.public) => {
             refuse(format!("node n{} has not signed the session token", issued.node))
@@ -185,7 +205,7 @@ pub fn authenticate(
             if session.access_key_id != *id || session.account != account.as_u64() {
                 return Err(unknown_key(id));
             }
-            check_issuer(view, cache, &session, issued.as_ref())?;
+            check_issuer(view, cluster_key.node(), cache, &session, issued.as_ref())?;
             let key = SigningKey::derive(&session.secret, presented);
             (reference_of(session), CachedKey::passing(key))
         }

@@ -8,8 +8,8 @@ use tidegate_model::{
     AccountState, EntityKind, Rejection,
     command::LiftQuarantine,
     region::{
-        QUARANTINE_MILLIS_MAX, QUARANTINE_MILLIS_MIN, Quarantine, Subject, Target, VoidSessions,
-        check_quota, check_reason, may_lift, may_quarantine, standing, target_kind,
+        Claim, QUARANTINE_MILLIS_MAX, QUARANTINE_MILLIS_MIN, Quarantine, Subject, Target,
+        VoidSessions, check_quota, check_reason, may_lift, may_quarantine, standing, target_kind,
     },
 };
 use tidegate_policy::{AccountId, Arn, PrincipalKind, UnixMillis};
@@ -18,6 +18,7 @@ use tidegate_replica::NodeId;
 use crate::{
     Caller, Reason, ServiceError, View,
     authenticate::{check, check_entity},
+    judge,
 };
 
 /// Whom to quarantine, as the caller names it.
@@ -196,26 +197,32 @@ pub fn quarantine(
             QUARANTINE_MILLIS_MAX / 1000
         )));
     }
-    let known = view.region.quarantines_of(account.as_u64()).find(|q| q.id == asked.id);
-    if let Some(known) = known {
-        let state = view.account(account)?;
-        let stands = standing(Some(&view.region), state, now.0).iter().any(|q| q.id == known.id);
-        if stands && known.target.as_ref() == Some(&target) {
+    let state = view.account(account)?;
+    if view.region.quarantines_of(account.as_u64()).any(|q| q.id == asked.id) {
+        let stand = standing(Some(&view.region), state, now.0, &judge(view, state));
+        if let Some(known) =
+            stand.iter().find(|q| q.id == asked.id && q.target.as_ref() == Some(&target))
+        {
             return Ok(Quarantine::clone(known));
         }
         let message = "the request id was used before, for another quarantine or one that is over";
         return Err(ServiceError::new(Reason::IdempotencyMismatch, message));
     }
     let issuer_principal = caller.resolved.principal.principal_arn.to_string();
-    let lifted = |quarantine: &Quarantine| {
+    // A node that was taken must not use up the quotas at others.
+    let is_free = |quarantine: &Quarantine| {
         let state = AccountId::from_u64(quarantine.account).ok().and_then(|a| view.account(a).ok());
-        state.is_some_and(|state| state.has_lifted(&quarantine.id))
+        state.is_some_and(|state| {
+            state.has_lifted(&quarantine.id)
+                || (quarantine.node != node.0
+                    && !view.directory.speaks_for(quarantine.node, state.id()))
+        })
     };
     let is_root = caller.resolved.principal.kind == PrincipalKind::Root;
     let whose = (account.as_u64(), is_root, is_operator(view, caller));
-    check_quota(&view.region, &issuer_principal, whose, node.0, now.0, lifted)?;
+    check_quota(&view.region, &issuer_principal, whose, node.0, now.0, is_free)?;
     let of_session = target.kind == target_kind::ACCESS_KEY && !of_root;
-    Ok(Quarantine {
+    let taken = Quarantine {
         spares_root: of_session && !may_contain_root(view, caller, account, &target),
         until: now.0.saturating_add(asked.millis),
         id: asked.id.clone(),
@@ -226,7 +233,19 @@ pub fn quarantine(
         issued: now.0,
         node: node.0,
         issuer_principal,
-    })
+    };
+    check_counts(view, state, Claim::Quarantine(&taken))?;
+    Ok(taken)
+}
+
+/// Refuses to write a claim that no node would honour.
+fn check_counts(view: &View, account: &AccountState, claim: Claim<'_>) -> Result<(), ServiceError> {
+    if judge(view, account)(claim) {
+        return Ok(());
+    }
+    Err(invalid(
+        "this node does not vote on the account, so it can't contain the operator's root user or act for a federated user: ask a voter",
+    ))
 }
 
 /// Whether a caller may contain the root user of an account.
@@ -252,7 +271,7 @@ pub fn quarantines(
     let states = accounts.into_iter().filter_map(|a| view.account(a).ok());
     let mut all: Vec<_> = states
         .flat_map(|state| {
-            let stand = standing(Some(&view.region), state, now.0);
+            let stand = standing(Some(&view.region), state, now.0, &judge(view, state));
             stand.into_iter().map(|q| (Arc::clone(q), state.has_imported(&q.id)))
         })
         .collect();
@@ -355,6 +374,7 @@ pub fn void_sessions(
     caller: &Caller,
     role_arn: &str,
     before: Option<UnixMillis>,
+    node: NodeId,
     now: UnixMillis,
 ) -> Result<(AccountId, VoidSessions), ServiceError> {
     let action = "tidegate:VoidSessions";
@@ -369,7 +389,9 @@ pub fn void_sessions(
         return Err(invalid("sessions can't be void before a time that is yet to come"));
     }
     let issuer = caller.resolved.principal.arn.to_string();
-    Ok((account, VoidSessions { before: before.0, role: target.id, issuer }))
+    let void = VoidSessions { before: before.0, role: target.id, issuer };
+    check_counts(view, view.account(account)?, Claim::Void(node, &void))?;
+    Ok((account, void))
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ mod error;
 mod federation;
 #[cfg(test)]
 mod golden;
+mod judge;
 mod remaining;
 mod session_rules;
 mod shown;
@@ -31,6 +32,7 @@ pub use decide::{
 pub use denial::{AUTHORIZATION_MESSAGE_MAX, Denial, decode_authorization_message};
 pub use error::{Reason, ServiceError};
 pub use federation::{AssumeFederated, Vouched, assume_federated};
+pub use judge::judge;
 pub use remaining::{REMAINING_MAX, Remaining, remaining};
 pub use session_rules::check_session;
 pub use shown::{show, shown};

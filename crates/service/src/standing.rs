@@ -13,7 +13,7 @@ use tidegate_policy::{
     AccountId, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, UnixMillis,
 };
 
-use crate::{Reason, ServiceError, View};
+use crate::{Reason, ServiceError, View, judge};
 
 /// What whoever is in a quarantine is told: which, until when, and why.
 pub fn refusal(quarantine: &Quarantine) -> ServiceError {
@@ -41,15 +41,13 @@ pub(crate) fn contained<'a>(
     now: UnixMillis,
 ) -> Option<&'a Arc<Quarantine>> {
     let region = Some(&view.region);
-    let manager = view.directory.cluster().map(|cluster| cluster.operator);
-    let by_part = |state: &AccountState| manager == Some(state.id().as_u64());
-    let own = quarantined(region, account, subject, now.0, by_part(account));
+    let own = quarantined(region, account, subject, now.0, &judge(view, account));
     let ancestors = abroad(subject.lineage);
     let elsewhere = ancestors.iter().filter_map(|(number, lineage)| {
         let state = view.account(AccountId::from_u64(*number).ok()?).ok()?;
         let ancestor =
             Subject { account: *number, root: false, entity: "", access_key: "", lineage };
-        quarantined(region, state, &ancestor, now.0, by_part(state))
+        quarantined(region, state, &ancestor, now.0, &judge(view, state))
     });
     own.into_iter().chain(elsewhere).max()
 }
@@ -121,7 +119,16 @@ pub fn check_standing(
         return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
     }
     let session = reference.kind == caller_kind::SESSION;
-    if session && is_void(Some(&view.region), account, &reference.id, reference.issued, now.0) {
+    if session
+        && is_void(
+            Some(&view.region),
+            account,
+            &reference.id,
+            reference.issued,
+            now.0,
+            &judge(view, account),
+        )
+    {
         return Err(ServiceError::new(
             Reason::SessionVoid,
             "the session was issued before the time from which sessions of its role are good",

@@ -29,7 +29,7 @@ pub use self::{
     user::{GetFederationToken, get_federation_token, get_session_token},
 };
 use crate::{
-    Caller, Denial, Reason, ServiceError, View, check_standing,
+    Caller, Denial, Reason, ServiceError, View, check_standing, judge,
     standing::{contained, lineage_across, refusal},
 };
 
@@ -321,7 +321,7 @@ pub(crate) fn lineage_of(own: &Subject<'_>, to: u64) -> Result<Vec<String>, Serv
 
 /// Whoever knows of a time before which sessions are void dates none so that it would void it: 0, or behind that time.
 pub(crate) fn good_from(view: &View, state: &AccountState, role_id: &str, now: UnixMillis) -> u64 {
-    match void_before(Some(&view.region), state, role_id, now.0) {
+    match void_before(Some(&view.region), state, role_id, now.0, &judge(view, state)) {
         0 => 0,
         before => before.saturating_add(CLOCK_SKEW_MAX_MILLIS),
     }

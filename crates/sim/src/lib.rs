@@ -17,6 +17,7 @@
 //! For the whole nodes the process must be one whose clock and random source are simulated as well: that is what the program `tidegate-sim` is.
 
 pub mod counts;
+mod hostile;
 mod loss;
 pub mod office;
 pub mod plan;
@@ -24,6 +25,7 @@ pub mod pure;
 pub mod run;
 pub mod scenario;
 pub mod shrink;
+mod stage;
 pub mod timeline;
 pub mod workload;
 pub mod world;

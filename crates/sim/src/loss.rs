@@ -22,6 +22,7 @@ use crate::{
     counts::Counts,
     plan::{NODES, VOTERS},
     run::Outcome,
+    stage::Stage,
     workload::{Failure, Seen},
     world::{CLIENTS_HOST, Cluster, client, elapsed, host},
 };
@@ -36,10 +37,10 @@ const PAUSE: Duration = Duration::from_millis(150);
 const SPREAD: Duration = Duration::from_secs(3);
 
 /// The users that were acknowledged, each with the time at which its call began.
-type Written = Rc<RefCell<Vec<(String, Duration)>>>;
+pub(crate) type Written = Rc<RefCell<Vec<(String, Duration)>>>;
 
 /// Creates users at the voters, for as long as the run lasts.
-async fn write(written: Written) -> Result<(), Failure> {
+pub(crate) async fn write(written: Written) -> Result<(), Failure> {
     for (number, node) in VOTERS.iter().cycle().enumerate() {
         let (name, began) = (format!("user-{number}"), elapsed());
         let request = CreateUserRequest { user_name: name.clone(), ..CreateUserRequest::default() };
@@ -51,7 +52,7 @@ async fn write(written: Written) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn users(node: u64, mode: Option<Mode>) -> Result<BTreeSet<String>, Failure> {
+pub(crate) async fn users(node: u64, mode: Option<Mode>) -> Result<BTreeSet<String>, Failure> {
     let consistency = mode.map(|mode| Consistency { mode: Some(mode) });
     let request = ListUsersRequest { page_size: 1_000, consistency, ..ListUsersRequest::default() };
     Ok(client(node, PATIENCE)?
@@ -127,53 +128,6 @@ async fn judge(
         return Err(format!("n{witness} has lost users").into());
     }
     Ok(ending)
-}
-
-/// The world of one run.
-struct Stage<'a, 'b> {
-    sim: &'a mut Sim<'b>,
-    cluster: &'a mut Cluster,
-}
-
-impl Stage<'_, '_> {
-    fn pass(&mut self, millis: u64) -> Result<(), Failure> {
-        let end = self.sim.elapsed() + Duration::from_millis(millis);
-        while self.sim.elapsed() < end {
-            self.cluster.tend(self.sim);
-            self.sim.step()?;
-        }
-        Ok(())
-    }
-
-    /// Lets time pass until a client of this name has its answer.
-    fn ask<T: 'static>(
-        &mut self,
-        name: &str,
-        asked: impl Future<Output = Result<T, Failure>> + 'static,
-    ) -> Result<T, Failure> {
-        let (answer, mut answered) = tokio::sync::oneshot::channel();
-        self.sim.client(name, async move {
-            drop(answer.send(asked.await));
-            Ok(())
-        });
-        loop {
-            self.pass(1)?;
-            if let Ok(answer) = answered.try_recv() {
-                return answer;
-            }
-        }
-    }
-
-    /// Cuts a node off from all others, or ends that.
-    fn isolate(&mut self, node: u64, cut: bool) {
-        for (other, _) in NODES.into_iter().filter(|(other, _)| *other != node) {
-            if cut {
-                self.sim.partition(host(node), host(other));
-            } else {
-                self.sim.repair(host(node), host(other));
-            }
-        }
-    }
 }
 
 /// Plays the story that a seed draws.

@@ -9,7 +9,7 @@ use turmoil::Sim;
 use crate::{
     counts::{self, Counts},
     history::{self, What},
-    loss,
+    hostile, loss,
     office::{self, SharedOffice},
     plan::{self, Event},
     scenario::{Scenario, ScenarioError, Story},
@@ -94,8 +94,10 @@ pub fn run(settings: &Settings, files: &Files) -> Result<Outcome, Failure> {
         .build();
     let (office, shared) = (SharedOffice::default(), Shared::default());
     let mut cluster = Cluster::start(&mut sim, files, seed, bug, Arc::clone(&office));
-    if settings.scenario.story == Some(Story::MostStoresLost) {
-        return loss::run(&mut sim, &mut cluster, seed);
+    match settings.scenario.story {
+        Some(Story::MostStoresLost) => return loss::run(&mut sim, &mut cluster, seed),
+        Some(Story::HostilePeer) => return hostile::run(&mut sim, &mut cluster, seed),
+        None => {}
     }
     let least = (WRITES_LEAST * length.as_secs()).div_ceil(300);
     let pause_ms = settings.scenario.workload.pause_ms.unwrap_or_else(|| pace(seed));

@@ -22,6 +22,8 @@ pub enum World {
 pub enum Story {
     /// More than a minority of the voters forget what they acknowledged.
     MostStoresLost,
+    /// An adversary has taken a node, and sends whatever the peer door lets it.
+    HostilePeer,
 }
 
 /// A scenario.

@@ -40,16 +40,20 @@ use crate::{
 };
 
 /// The wall clock at the start of every run: 2026-01-01T00:00:00Z.
-const EPOCH: Duration = Duration::from_secs(1_767_225_600);
+pub(crate) const EPOCH: Duration = Duration::from_secs(1_767_225_600);
 /// When a node that has ended is started again.
 const RESTART: Duration = Duration::from_secs(1);
 /// Where all clients are.
 pub const CLIENTS_HOST: &str = "clients";
 /// Port of clients and port of peers.
-const PORTS: (u16, u16) = (7401, 7402);
+pub(crate) const PORTS: (u16, u16) = (7401, 7402);
 /// The operator's key.
-const KEY_ID: &str = "AKIAAAAAAAABSIMULATE";
+pub(crate) const KEY_ID: &str = "AKIAAAAAAAABSIMULATE";
 const SECRET: &str = "simulated/secret/simulated/secret/simula";
+/// Each byte of the cluster key, in hex.
+pub(crate) const CLUSTER_KEY: &str = "5a";
+/// The public half of the recovery key: RFC 8410, section 10.1.
+const RECOVERY_KEY: &str = "-----BEGIN PUBLIC KEY-----\nMCowBQYDK2VwAyEAGb9ECWmEzf6FQbrBZ9w7lshQhqowtrbLDFw4rXAxZuE=\n-----END PUBLIC KEY-----\n";
 /// One-way latency between the regions, in milliseconds.
 const LATENCY: [(&str, &str, u64); 3] = [
     ("eu-central-1", "us-east-1", 40),
@@ -92,7 +96,8 @@ impl Files {
     /// Writes them. To be called while the process still has its own random source: the folder's name comes from it.
     pub fn write() -> io::Result<Self> {
         let folder = tempfile::tempdir()?;
-        fs::write(folder.path().join("cluster.key"), "5a".repeat(32))?;
+        fs::write(folder.path().join("cluster.key"), CLUSTER_KEY.repeat(32))?;
+        fs::write(folder.path().join("recovery.pem"), RECOVERY_KEY)?;
         fs::write(folder.path().join("wrong.key"), "a5".repeat(32))?;
         fs::write(folder.path().join("operator.secret"), SECRET)?;
         Ok(Self { folder })
@@ -132,7 +137,7 @@ fn config(folder: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> No
         tls: Tls { ca: nothing(), certificate: nothing(), key: nothing() },
         cluster_key: folder.join("cluster.key"),
         sealing_key: None,
-        recovery_key: None,
+        recovery_key: Some(folder.join("recovery.pem")),
         peers: peers.iter().filter(|(n, _)| *n != node).map(known).collect(),
         founding,
         store: Store::default(),
@@ -144,6 +149,7 @@ fn config(folder: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> No
         federation: Federation::default(),
         links: Vec::new(),
         relearn: false,
+        distrust: None,
     }
 }
 

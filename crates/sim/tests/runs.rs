@@ -56,6 +56,26 @@ fn mistakes_of_operators_lose_nothing_or_are_named() {
 }
 
 #[test]
+fn a_hostile_peer_sends_every_message_and_gains_nothing() {
+    let [output] = side_by_side([&[
+        "--shrink",
+        "0",
+        "--scenario",
+        "scenarios/hostile-peer.toml",
+        "--seeds",
+        "0..3",
+    ]]);
+    let said = text(&output);
+    assert!(output.status.success(), "{said}");
+    let protocol = include_str!("../../../proto/tidegate/peer/v1/peer.proto");
+    for (call, _) in
+        protocol.lines().filter_map(|line| line.trim().strip_prefix("rpc ")?.split_once('('))
+    {
+        assert!(said.contains(&format!("hostile {call}")), "it sends no {call}:\n{said}");
+    }
+}
+
+#[test]
 fn a_disk_that_lies_about_its_syncs_is_found_out() {
     for seeds in [["30", "50"], ["33", "34"], ["35", "37"]] {
         let of = |seed| ["--here", "--seconds", "20", "--bug", "skip-sync", "--seed", seed];

@@ -334,7 +334,7 @@ impl NodeStore {
         &self,
         from: &[u8],
         to: &[u8],
-        over: impl Fn(&Record) -> bool,
+        mut over: impl FnMut(&Record) -> bool,
     ) -> Result<Batch, StoreError> {
         let mut batch = Batch::default();
         let mut start = Bound::Included(Bytes::copy_from_slice(from));

@@ -9,6 +9,7 @@ use crate::{
         may_lift, quarantine_is_over, quarantined, void_is_over,
     },
     rejection::{Rejection, RejectionKind},
+    version::VOTERS_SPEAK,
 };
 
 /// Refuses a caller whom a quarantine denies that was imported before this command, or whose session is void by what was. `time`: the
@@ -19,7 +20,8 @@ pub(super) fn check_standing(
     resolved: &Resolved,
     time: u64,
 ) -> Result<(), Rejection> {
-    if let Some(q) = quarantined(None, account, &Subject::caller(caller, resolved), time, false) {
+    if let Some(q) = quarantined(None, account, &Subject::caller(caller, resolved), time, &|_| true)
+    {
         return Err(Rejection::new(
             RejectionKind::Quarantined,
             format!("The caller is quarantined by {}: {}", q.id, q.reason),
@@ -27,7 +29,7 @@ pub(super) fn check_standing(
     }
     // The leader that imported a time has judged it: here every one counts, as in older builds.
     if caller.kind == caller_kind::SESSION
-        && is_void(None, account, &caller.id, caller.issued, u64::MAX)
+        && is_void(None, account, &caller.id, caller.issued, u64::MAX, &|_| true)
     {
         return Err(Rejection::new(
             RejectionKind::SessionVoid,
@@ -57,6 +59,11 @@ impl Step<'_> {
             let over = quarantine_is_over(quarantine.until, self.time);
             if usable && newer && !over && !self.account.lifted.contains_key(id) {
                 self.changes.put(Key::Imported(self.number, id.to_owned()), quarantine);
+            }
+        }
+        for id in c.withdrawn.iter().filter(|_| self.version >= VOTERS_SPEAK) {
+            if self.account.has_imported(id) && !c.quarantines.iter().any(|q| q.id == *id) {
+                self.changes.delete(Key::Imported(self.number, id.clone()));
             }
         }
         for void in &c.voids {

@@ -47,7 +47,7 @@ impl DirectoryState {
             Some(Change::AddGroup(c)) => self.add_group(c, changes),
             Some(Change::Move(c)) => self.move_account(c, changes),
             Some(Change::Moved(c)) => self.account_moved(c, changes),
-            Some(Change::Released(c)) => self.account_released(c, changes),
+            Some(Change::Released(c)) => self.account_released(time, c, changes),
             None => Err(Rejection::invalid("This change is not known.")),
         }
     }
@@ -270,10 +270,17 @@ impl DirectoryState {
         Ok(Reply::Done(true))
     }
 
-    fn account_released(&self, c: &AccountReleased, changes: &mut Changes) -> Answer {
+    fn account_released(&self, time: u64, c: &AccountReleased, changes: &mut Changes) -> Answer {
         let placement = self.known_account(c.account)?;
         if placement.epoch == c.epoch && placement.moved {
-            let there = AccountPlacement { previous: 0, moved: false, ..placement.clone() };
+            let left =
+                self.placements.get(&placement.previous).map(|p| (**p).clone()).unwrap_or_default();
+            let former = self.retired(
+                &[&placement.former[..], &left.former].concat(),
+                left.speakers(),
+                time,
+            );
+            let there = AccountPlacement { previous: 0, moved: false, former, ..placement.clone() };
             changes.put(Key::AccountPlacement(c.account), &there);
         }
         Ok(Reply::Done(true))

@@ -21,7 +21,7 @@ impl DirectoryState {
     ) -> Result<Reply, Rejection> {
         let region = self.home_of(&c.voters, &c.lost)?;
         for recovered in &c.groups {
-            if let Some(placement) = self.recovered(recovered, c, &region)? {
+            if let Some(placement) = self.recovered(time, recovered, c, &region)? {
                 changes.put(Key::Placement(recovered.group), &placement);
             }
         }
@@ -72,6 +72,7 @@ impl DirectoryState {
     /// The placement of a group in its new generation; `None`: the command has come again.
     fn recovered(
         &self,
+        time: u64,
         recovered: &Recovered,
         c: &RecoverGroups,
         region: &str,
@@ -104,6 +105,7 @@ impl DirectoryState {
             voters: c.voters.iter().copied().collect::<BTreeSet<_>>().into_iter().collect(),
             leaving: if c.voters.contains(&seed) { Vec::new() } else { vec![seed] },
             changes: placement.changes + 1,
+            former: self.retired(&placement.former, placement.speakers(), time),
             ended,
             ..(**placement).clone()
         }))

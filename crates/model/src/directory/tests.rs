@@ -1,5 +1,7 @@
 //! What operators may change of the cluster.
 
+mod trust;
+
 use super::*;
 use crate::{
     command::{
@@ -220,7 +222,10 @@ fn a_key_belongs_to_one_node_and_outlives_its_membership() {
     for (command, why) in [
         (add_key(9, 1, 32), "n9"),
         (add_key(5, 1, 31), "32 bytes"),
-        (Command::SetIssuing(SetIssuing { node: 5, allowed: false }), "n5"),
+        (
+            Command::SetIssuing(SetIssuing { node: 5, allowed: false, ..SetIssuing::default() }),
+            "n5",
+        ),
     ] {
         let refused = as_system(&mut directory, command).unwrap_err();
         assert!(refused.contains(why), "{refused}");
@@ -236,12 +241,20 @@ fn a_key_belongs_to_one_node_and_outlives_its_membership() {
     assert_eq!(keys(&directory, 5), [(0, 1, 99, false)], "named twice it is one");
     let refused = as_system(&mut directory, add_key(4, 1, 32)).unwrap_err();
     assert!(refused.contains("at another node"), "{refused}");
-    run(&mut directory, Command::SetIssuing(SetIssuing { node: 5, allowed: false })).unwrap();
+    run(
+        &mut directory,
+        Command::SetIssuing(SetIssuing { node: 5, allowed: false, ..SetIssuing::default() }),
+    )
+    .unwrap();
     assert_eq!(keys(&directory, 5), [(0, 1, 99, true)]);
     // Who is barred does not get round it by a key that is new.
     as_system(&mut directory, add_key(5, 2, 32)).unwrap();
     assert_eq!(keys(&directory, 5), [(0, 1, 99, true), (1, 2, 99, true)]);
-    run(&mut directory, Command::SetIssuing(SetIssuing { node: 5, allowed: true })).unwrap();
+    run(
+        &mut directory,
+        Command::SetIssuing(SetIssuing { node: 5, allowed: true, ..SetIssuing::default() }),
+    )
+    .unwrap();
     assert!(directory.signing_keys_of(5).all(|k| !k.barred));
     for byte in 3..65 {
         as_system(&mut directory, add_key(5, byte, 32)).unwrap();

@@ -7,7 +7,7 @@ use crate::{Rejection, RejectionKind};
 
 /// Quarantines of one issuer that may stand at once. Whoever has more to contain takes the account.
 pub const ISSUER_MAX: usize = 100;
-/// Quarantines that one node has taken and that may stand at once: what all nodes hold in memory for it is bounded.
+/// Quarantines that one node has taken and that are kept at once: what all nodes hold in memory for it is bounded.
 pub const NODE_MAX: usize = 10_000;
 /// Quarantines that may stand in one account at once, but for those of operators.
 pub(super) const ACCOUNT_MAX: usize = 1_000;
@@ -91,8 +91,10 @@ pub fn check_quota(
 ) -> Result<(), Rejection> {
     let of_account = region.quarantines_of(account).filter(|q| q.lasts(now) && !lifted(q)).count();
     let (mut of_issuer, mut of_node) = (0, 0);
-    for quarantine in region.quarantines().filter(|q| q.lasts(now)) {
-        of_issuer += usize::from(quarantine.issuer_principal == issuer && !lifted(quarantine));
+    for quarantine in region.quarantines() {
+        of_issuer += usize::from(
+            quarantine.issuer_principal == issuer && quarantine.lasts(now) && !lifted(quarantine),
+        );
         of_node += usize::from(quarantine.node == node);
     }
     if of_issuer >= ISSUER_MAX {

@@ -2,13 +2,38 @@
 
 use std::sync::Arc;
 
-use tidegate_replica::lattice::TwoPhaseSet;
+use tidegate_replica::{NodeId, lattice::TwoPhaseSet};
 
 use super::{
-    CLOCK_SKEW_MAX_MILLIS, Quarantine, ROOT_ENTITY, RegionState, Subject, check_quarantine,
-    quarantine_is_over, times::Timed, void_is_over,
+    CLOCK_SKEW_MAX_MILLIS, Quarantine, ROOT_ENTITY, RegionState, Subject, VoidSessions,
+    times::Timed, void_is_over,
 };
 use crate::{AccountState, command::ImportRegion};
+
+/// A denial that a node has written about an account.
+#[derive(Clone, Copy, Debug)]
+pub enum Claim<'a> {
+    /// A quarantine that the account's group has not judged. It names its writer.
+    Quarantine(&'a Quarantine),
+    /// A quarantine that the account's group has imported.
+    Imported(&'a Quarantine),
+    /// A time before which sessions are void, and its writer.
+    Void(NodeId, &'a VoidSessions),
+}
+
+/// Says if a claim counts. Merging must come out alike at every node, so each reader judges at use.
+pub type Judge<'a> = &'a dyn Fn(Claim<'_>) -> bool;
+
+/// The written and the imported quarantines of an account.
+fn claims<'a>(
+    region: Option<&'a RegionState>,
+    account: &'a AccountState,
+) -> impl Iterator<Item = (&'a Arc<Quarantine>, Claim<'a>)> {
+    let written = region.into_iter().flat_map(|r| r.quarantines_of(account.id().as_u64()));
+    written
+        .map(|q| (q, Claim::Quarantine(q)))
+        .chain(account.imported.values().map(|q| (q, Claim::Imported(q))))
+}
 
 /// The quarantines of an account that stand at `now`: those that nodes wrote and those that the account's group imported, less those that it
 /// lifted, as long as they last. Both orders of a quarantine's and its lift's arrival give the same.
@@ -19,10 +44,10 @@ pub fn standing<'a>(
     region: Option<&'a RegionState>,
     account: &'a AccountState,
     now: u64,
+    counts: Judge<'_>,
 ) -> Vec<&'a Arc<Quarantine>> {
-    let number = account.id().as_u64();
-    let written = region.into_iter().flat_map(|r| r.quarantines_of(number));
-    let mut all: Vec<_> = written.chain(account.imported.values()).collect();
+    let mut all: Vec<_> =
+        claims(region, account).filter(|(_, claim)| counts(*claim)).map(|(q, _)| q).collect();
     if all.is_empty() {
         return all;
     }
@@ -33,31 +58,24 @@ pub fn standing<'a>(
     set.remove(account.lifted.keys().map(|id| &**id));
     all.retain(|q| set.contains(&q.id.as_str()) && q.lasts(now));
     // Of two copies, and of an import and what it is of, the longer one counts.
-    all.sort_by(|a, b| (&a.id, b).cmp(&(&b.id, a)));
-    all.dedup_by(|b, a| a.id == b.id);
+    all.sort_by(|a, b| (&a.id, &a.target, b).cmp(&(&b.id, &b.target, a)));
+    all.dedup_by(|b, a| a.id == b.id && a.target == b.target);
     all
 }
 
-/// The quarantine that denies this one longest. `by_part`: the account is the operator's, which nobody contains as a whole, since nobody
-/// could lift that; what a taken node writes does not either.
+/// The quarantine that denies this one longest.
 pub fn quarantined<'a>(
     region: Option<&'a RegionState>,
     account: &'a AccountState,
     subject: &Subject<'_>,
     now: u64,
-    by_part: bool,
+    counts: Judge<'_>,
 ) -> Option<&'a Arc<Quarantine>> {
-    let number = account.id().as_u64();
-    let written = region.into_iter().flat_map(|r| r.quarantines_of(number));
-    let all = written.chain(account.imported.values());
-    // Few cover anybody: whether they stand is asked of those alone.
-    let denying = all.filter(|q| {
-        q.covers(subject)
-            && q.lasts(now)
-            && !account.has_lifted(&q.id)
-            && !(by_part && q.is_of_account())
+    // Few cover anybody: only those are judged.
+    let denying = claims(region, account).filter(|(q, claim)| {
+        q.covers(subject) && q.lasts(now) && !account.has_lifted(&q.id) && counts(*claim)
     });
-    denying.max()
+    denying.map(|(q, _)| q).max()
 }
 
 /// Sessions of a role are void that were issued before this time, in milliseconds since the Unix epoch; 0: none.
@@ -66,8 +84,9 @@ pub fn void_before(
     account: &AccountState,
     role: &str,
     now: u64,
+    counts: Judge<'_>,
 ) -> u64 {
-    let written = region.map_or(0, |r| r.void_before(account.id().as_u64(), role, now));
+    let written = region.map_or(0, |r| r.void_before(account.id().as_u64(), role, now, counts));
     let imported = account.void.get(role).filter(|v| v.has_come(now)).map_or(0, |v| v.before);
     written.max(imported)
 }
@@ -79,8 +98,9 @@ pub fn is_void(
     role: &str,
     issued: u64,
     now: u64,
+    counts: Judge<'_>,
 ) -> bool {
-    let before = void_before(region, account, role, now);
+    let before = void_before(region, account, role, now, counts);
     before > 0 && issued < before.saturating_add(CLOCK_SKEW_MAX_MILLIS)
 }
 
@@ -103,6 +123,11 @@ impl AccountState {
         }
     }
 
+    /// True if a role has this unique id.
+    pub fn has_role(&self, id: &str) -> bool {
+        self.role_ids.contains_key(id)
+    }
+
     /// Whether the account's group has imported a quarantine.
     pub fn has_imported(&self, id: &str) -> bool {
         self.imported.contains_key(id)
@@ -114,33 +139,37 @@ impl AccountState {
     }
 
     /// What nodes wrote about this account and its group has not imported yet, at most `limit` of either kind; `None`: nothing.
-    /// `is_operators`: it is the account of the cluster's operators.
     pub fn to_import(
         &self,
         region: &RegionState,
         now: u64,
         limit: usize,
-        is_operators: bool,
+        counts: Judge<'_>,
     ) -> Option<ImportRegion> {
         let number = self.id().as_u64();
         let wanted = |q: &&Arc<Quarantine>| {
-            let counts = q.lasts(now) && !(is_operators && q.is_of_account());
-            let newer = self.imported.get(q.id.as_str()).is_none_or(|have| have < *q);
-            let over = quarantine_is_over(q.until, now);
-            counts
-                && newer
-                && !over
-                && !self.lifted.contains_key(q.id.as_str())
-                && check_quarantine(q).is_ok()
+            // Another writer's copy may prolong a quarantine, and never turn it on somebody else.
+            let prolongs = |have: &Arc<Quarantine>| {
+                have.until < q.until
+                    && (&have.target, have.spares_root) == (&q.target, q.spares_root)
+            };
+            self.imported.get(q.id.as_str()).is_none_or(prolongs)
+                && q.lasts(now)
+                && !self.has_lifted(&q.id)
+                && counts(Claim::Quarantine(q))
         };
         let quarantines = region.quarantines_of(number).filter(wanted).take(limit);
-        let quarantines: Vec<_> = quarantines.map(|q| Quarantine::clone(q)).collect();
-        let voids = region.voids_of(number, now).filter(|v| {
+        let mut quarantines: Vec<_> = quarantines.map(|q| Quarantine::clone(q)).collect();
+        quarantines.sort_by(|a, b| (&a.id, b).cmp(&(&b.id, a)));
+        quarantines.dedup_by(|b, a| a.id == b.id);
+        let withdrawn = self.imported.values().filter(|q| !counts(Claim::Imported(q)));
+        let withdrawn: Vec<_> = withdrawn.take(limit).map(|q| q.id.clone()).collect();
+        let voids = region.voids_of(number, now, counts).filter(|v| {
             let newer = self.void.get(v.role.as_str()).is_none_or(|have| have < *v);
             newer && !void_is_over(v.before, now)
         });
         let voids: Vec<_> = voids.take(limit).map(|v| (**v).clone()).collect();
-        let some = !(quarantines.is_empty() && voids.is_empty());
-        some.then_some(ImportRegion { quarantines, voids })
+        let some = !(quarantines.is_empty() && voids.is_empty() && withdrawn.is_empty());
+        some.then_some(ImportRegion { quarantines, voids, withdrawn })
     }
 }

@@ -11,7 +11,8 @@ use tidegate_replica::{
 };
 
 use super::{
-    CLOCK_SKEW_MAX_MILLIS, LastUsed, Quarantine, RegionKey, VoidSessions, check_quarantine,
+    CLOCK_SKEW_MAX_MILLIS, Claim, Judge, LastUsed, Quarantine, RegionKey, VoidSessions,
+    check_quarantine,
     times::{Timed, Times},
 };
 use crate::BadRecord;
@@ -32,7 +33,7 @@ type Cells<T> = OrdMap<u64, OrdMap<Arc<str>, MaxReg<Arc<T>>>>;
 /// It is a lattice, and absorbing a record moves it up: so records may come in any order, any number of times, from any number of writers.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RegionState {
-    /// By account and id. Two nodes that were asked the same write copies of one quarantine.
+    /// By account, id and writer: no node's copy takes the place of another's.
     quarantines: Cells<Quarantine>,
     /// By account and role.
     voids: Times<VoidSessions>,
@@ -116,12 +117,14 @@ impl RegionState {
         let value = record.value.as_ref().ok_or_else(|| bad("a node's key was deleted"))?;
         match key {
             RegionKey::Quarantine(account, id) => {
-                let quarantine: Arc<Quarantine> = read(value)?;
+                let mut quarantine: Arc<Quarantine> = read(value)?;
+                // The key proves the writer. The value only claims one.
+                Arc::make_mut(&mut quarantine).node = node.0;
                 if quarantine.account != account || quarantine.id != id {
                     return Err(bad("a quarantine under another's key"));
                 }
                 check_quarantine(&quarantine).map_err(|e| BadRecord(e.message))?;
-                raise(&mut self.quarantines, account, id.into(), quarantine);
+                raise(&mut self.quarantines, account, format!("{id}\0{node}").into(), quarantine);
             }
             RegionKey::Void(account, role) => {
                 let void: Arc<VoidSessions> = read(value)?;
@@ -179,13 +182,22 @@ impl RegionState {
 
     /// Sessions of a role are void that were issued before this time, in milliseconds since the Unix epoch; 0: none.
     /// A time that lies beyond `now`, the reader's clock, counts for nothing yet.
-    pub fn void_before(&self, account: u64, role: &str, now: u64) -> u64 {
-        self.voids.get(account, role, now).map_or(0, |v| v.before)
+    pub fn void_before(&self, account: u64, role: &str, now: u64, counts: Judge<'_>) -> u64 {
+        self.voids
+            .get(account, role, now, |writer, void| counts(Claim::Void(writer, void)))
+            .map_or(0, |v| v.before)
     }
 
     /// The times before which sessions of an account's roles are void at `now`.
-    pub fn voids_of(&self, account: u64, now: u64) -> impl Iterator<Item = &Arc<VoidSessions>> {
-        self.voids.of(account, now).map(|(_, void)| void)
+    pub fn voids_of(
+        &self,
+        account: u64,
+        now: u64,
+        counts: Judge<'_>,
+    ) -> impl Iterator<Item = &Arc<VoidSessions>> {
+        self.voids
+            .of(account, now, move |writer, void| counts(Claim::Void(writer, void)))
+            .map(|(_, void)| void)
     }
 
     /// The last uses for a reader whose clock shows `now`, in milliseconds since the Unix epoch.
@@ -204,7 +216,7 @@ pub struct LastUses<'a> {
 impl<'a> LastUses<'a> {
     /// The last use of an access key or role of an account.
     pub fn last_used(self, account: u64, cell: &str) -> Option<&'a Arc<LastUsed>> {
-        self.times.get(account, cell, self.now)
+        self.times.get(account, cell, self.now, |_, _| true)
     }
 
     /// All last uses of an account, by access key or role, and by who used which service or action.
@@ -212,7 +224,7 @@ impl<'a> LastUses<'a> {
         self,
         account: u64,
     ) -> impl Iterator<Item = (&'a Arc<str>, &'a Arc<LastUsed>)> {
-        self.times.of(account, self.now)
+        self.times.of(account, self.now, |_, _| true)
     }
 }
 

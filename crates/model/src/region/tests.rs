@@ -199,13 +199,13 @@ fn a_quarantine_stands_until_its_deadline_and_the_skew() {
     let q = quarantine("q", target(target_kind::PRINCIPAL, "AIDA"), NOW);
     let region = fold([&write(&RegionKey::Quarantine(ACCOUNT, "q".into()), &q, origin(1, 1), 1)]);
     let account = account(&[]);
-    let denied = |now| quarantined(Some(&region), &account, &user(), now, false).is_some();
+    let denied = |now| quarantined(Some(&region), &account, &user(), now, &|_| true).is_some();
     assert!(
         denied(NOW - QUARANTINE_MILLIS_MAX) && denied(NOW) && denied(NOW + CLOCK_SKEW_MAX_MILLIS)
     );
     assert!(!denied(NOW + CLOCK_SKEW_MAX_MILLIS + 1));
     assert!(!denied(0), "no clock is that wrong");
-    assert!(quarantined(None, &account, &user(), NOW, false).is_none(), "it was not imported");
+    assert!(quarantined(None, &account, &user(), NOW, &|_| true).is_none(), "it was not imported");
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn a_lift_and_its_quarantine_may_arrive_in_either_order_and_a_newer_one_stays() 
     let (none, old) = (RegionState::default(), fold([&at("old")]));
     let both = fold([&at("old"), &at("new")]);
     let denied = |region: &RegionState, account: &AccountState| -> Vec<String> {
-        standing(Some(region), account, NOW).iter().map(|q| q.id.clone()).collect()
+        standing(Some(region), account, NOW, &|_| true).iter().map(|q| q.id.clone()).collect()
     };
     assert_eq!(denied(&old, &before), ["old"]);
     assert_eq!(denied(&old, &after), Vec::<String>::new(), "the lift came second");
@@ -236,7 +236,7 @@ fn of_copies_the_longer_one_counts_and_an_import_counts_by_itself() {
     let region = fold([&at(1, NOW + 5), &at(2, NOW + 9)]);
     let imported = account(&[(Key::Imported(ACCOUNT, "q".into()), Some(value(&q(NOW + 7))))]);
     let ends = |region: Option<&RegionState>| -> Vec<u64> {
-        standing(region, &imported, NOW).iter().map(|q| q.until).collect()
+        standing(region, &imported, NOW, &|_| true).iter().map(|q| q.until).collect()
     };
     assert_eq!(ends(Some(&region)), [NOW + 9]);
     assert_eq!(ends(Some(&RegionState::default())), [NOW + 7]);
@@ -251,10 +251,10 @@ fn sessions_are_void_by_the_greatest_time_that_anybody_wrote() {
     };
     let region = fold([&at(1, NOW), &at(2, NOW - 5)]);
     let account = account(&[]);
-    let void = |issued| is_void(Some(&region), &account, "AROA", issued, NOW);
+    let void = |issued| is_void(Some(&region), &account, "AROA", issued, NOW, &|_| true);
     assert!(void(NOW - 1) && void(NOW + CLOCK_SKEW_MAX_MILLIS - 1));
     assert!(!void(NOW + CLOCK_SKEW_MAX_MILLIS));
-    assert!(!is_void(Some(&region), &account, "AROB", 0, NOW), "another role");
+    assert!(!is_void(Some(&region), &account, "AROB", 0, NOW, &|_| true), "another role");
 }
 
 #[test]
@@ -271,9 +271,12 @@ fn a_time_in_the_future_hides_no_true_one() {
     let region = fold(records.iter().flatten());
     assert_eq!(region, fold(records.iter().flatten().rev()));
     for now in [NOW, next_year] {
-        assert_eq!(region.void_before(ACCOUNT, "AROA", now), now);
+        assert_eq!(region.void_before(ACCOUNT, "AROA", now, &|_| true), now);
         assert_eq!(region.uses(now).last_used(ACCOUNT, "AKIA").unwrap().minute, now / 60_000);
-        assert_eq!(account(&[]).to_import(&region, now, 9, false).unwrap().voids[0].before, now);
+        assert_eq!(
+            account(&[]).to_import(&region, now, 9, &|_| true).unwrap().voids[0].before,
+            now
+        );
     }
 }
 

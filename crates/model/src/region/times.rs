@@ -28,8 +28,15 @@ type Cell<T> = Vec<(NodeId, Arc<T>)>;
 #[derive(Clone, Debug, Default, PartialEq)]
 pub(super) struct Times<T>(OrdMap<u64, OrdMap<Arc<str>, Cell<T>>>);
 
-fn latest<T: Timed>(cell: &Cell<T>, now: u64) -> Option<&Arc<T>> {
-    cell.iter().map(|(_, value)| value).filter(|value| value.has_come(now)).max()
+fn latest<T: Timed>(
+    cell: &Cell<T>,
+    now: u64,
+    counts: impl Fn(NodeId, &T) -> bool,
+) -> Option<&Arc<T>> {
+    cell.iter()
+        .filter(|(writer, value)| value.has_come(now) && counts(*writer, value))
+        .map(|(_, value)| value)
+        .max()
 }
 
 impl<T: Timed> Times<T> {
@@ -45,14 +52,25 @@ impl<T: Timed> Times<T> {
     }
 
     /// The latest value of a cell whose time has come.
-    pub(super) fn get(&self, account: u64, name: &str, now: u64) -> Option<&Arc<T>> {
-        latest(self.0.get(&account)?.get(name)?, now)
+    pub(super) fn get(
+        &self,
+        account: u64,
+        name: &str,
+        now: u64,
+        counts: impl Fn(NodeId, &T) -> bool,
+    ) -> Option<&Arc<T>> {
+        latest(self.0.get(&account)?.get(name)?, now, counts)
     }
 
     /// The same of each cell of an account.
-    pub(super) fn of(&self, account: u64, now: u64) -> impl Iterator<Item = (&Arc<str>, &Arc<T>)> {
+    pub(super) fn of(
+        &self,
+        account: u64,
+        now: u64,
+        counts: impl Fn(NodeId, &T) -> bool,
+    ) -> impl Iterator<Item = (&Arc<str>, &Arc<T>)> {
         let cells = self.0.get(&account).into_iter().flatten();
-        cells.filter_map(move |(name, cell)| Some((name, latest(cell, now)?)))
+        cells.filter_map(move |(name, cell)| Some((name, latest(cell, now, &counts)?)))
     }
 
     pub(super) fn accounts(&self) -> impl Iterator<Item = &u64> {

@@ -161,9 +161,11 @@ impl State {
         let Some(account) = group.account(account()) else { return false };
         let subject =
             Subject { account: ACCOUNT, root: false, entity: TARGET, access_key: "", lineage: &[] };
-        let standing = tidegate_model::region::standing(Some(region), account, self.clock(node));
+        let standing =
+            tidegate_model::region::standing(Some(region), account, self.clock(node), &|_| true);
         let named = |of: usize| standing.iter().any(|q| q.id == quarantine(of).id);
-        let any = quarantined(Some(region), account, &subject, self.clock(node), false).is_some();
+        let any =
+            quarantined(Some(region), account, &subject, self.clock(node), &|_| true).is_some();
         because_of.map_or(any, |of| any && named(of))
     }
 
@@ -187,7 +189,7 @@ impl State {
     /// What the home's group has not imported yet.
     fn to_import(&self) -> Option<ImportRegion> {
         let home = &self.nodes[0];
-        home.group.account(account())?.to_import(&home.region, self.clock(0), 50, false)
+        home.group.account(account())?.to_import(&home.region, self.clock(0), 50, &|_| true)
     }
 
     /// Whether the lift stands in as much of the log as a node has.

@@ -103,6 +103,7 @@ pub(super) async fn answer(
         let Some(to) = to else { return answer };
         match carry(core, to, &came).await {
             Ok(Some(answer)) => return answer,
+            Ok(None) if to.optional => return answer,
             Ok(None) if core.platform.monotonic() < end => {}
             Ok(None) => {
                 let error = carrying::elsewhere().into();
@@ -141,11 +142,7 @@ pub(crate) async fn carried(
     let address = source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     let came = Came { parts, body, address, place: None, carrier };
     let served = Box::pin(serve(core, &came, &id));
-    match admit::presented(&came) {
-        Ok(presented) => carrying::brought(&presented, &parts.headers, served).await,
-        // It changes nothing: the word of an identity provider is in it, or it is refused.
-        Err(_unsigned) => served.await,
-    }
+    carrying::brought(admit::presented(&came).ok().as_ref(), &parts.headers, served).await
 }
 
 /// The signature of a call that another node brought, if whoever made it holds the secret.
@@ -225,7 +222,7 @@ async fn run(
     id: &str,
 ) -> Result<(Service, String, Option<Evidence>), Refused> {
     core.check_standing()?;
-    let Came { parts, body: bytes, address, .. } = *came;
+    let Came { parts, body: bytes, .. } = *came;
     let wanted = Wanted::read(core, parts.uri.path(), &parts.headers)?;
     // Whose key is new is known once the tokens that came along are covered.
     operations::view(core, &wanted.before, &[]).await?;
@@ -233,7 +230,7 @@ async fn run(
     if let Some(asked) = read.as_ref().ok().and_then(federation::asked) {
         let known = |refusal: Refusal| Refused(Some(Service::Sts), refusal);
         let (form, asked) = (read?, asked.map_err(known)?);
-        let served = federation::serve(core, parts, address, &wanted, asked, &form);
+        let served = federation::serve(core, came, &wanted, asked, &form);
         let Answered { output, evidence } = Box::pin(served).await.map_err(known)?;
         let body = written(came, asked, &output, id).map_err(known)?;
         return Ok((Service::Sts, body, evidence));

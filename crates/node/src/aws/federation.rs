@@ -40,6 +40,8 @@ pub(super) struct Stranger<'a> {
     core: &'a Core,
     parts: &'a Parts,
     address: IpAddr,
+    /// The region of the node that the client called.
+    region: &'a str,
     input: Fields,
     wanted: &'a Wanted,
 }
@@ -54,13 +56,14 @@ pub(super) fn asked(form: &Form) -> Option<Result<Asked, Refusal>> {
 /// Serves a call of a stranger.
 pub(super) async fn serve(
     core: &Core,
-    parts: &Parts,
-    address: IpAddr,
+    came: &admit::Came<'_>,
     wanted: &Wanted,
     asked: Asked,
     form: &Form,
 ) -> Outcome {
-    let stranger = Stranger { core, parts, address, input: asked.input(form)?, wanted };
+    let admit::Came { parts, address, carrier, .. } = *came;
+    let region = carrier.unwrap_or(core.region.as_str());
+    let stranger = Stranger { core, parts, address, region, input: asked.input(form)?, wanted };
     vouching::settled(core).await;
     match asked.operation.name.as_str() {
         "AssumeRoleWithSAML" => saml::assume_role(&stranger).await,
@@ -114,12 +117,7 @@ impl Stranger<'_> {
             session_name,
             duration_seconds: u32::try_from(seconds).unwrap_or_default(),
             policies,
-            context: admit::context(
-                self.core,
-                self.parts,
-                self.address,
-                &self.core.region.to_string(),
-            ),
+            context: admit::context(self.core, self.parts, self.address, self.region),
         };
         let core = self.core;
         let mut entropy = |bytes: &mut [u8]| core.platform.entropy(bytes);
@@ -137,7 +135,7 @@ impl Stranger<'_> {
             .with("AssumedRoleId", format!("{}:{}", session.role_id, session.name))
             .with("Arn", &*assumed.arn);
         let output = output
-            .with("Credentials", sts::credentials(session, &assumed.token))
+            .with("Credentials", sts::credentials(core, session, &assumed.token)?)
             .with("AssumedRoleUser", user)
             .with("Audience", &*vouched.identity.audience)
             .with_some("SourceIdentity", vouched.identity.source_identity.as_deref())

@@ -58,7 +58,7 @@ async fn only_within_a_door_is_a_call_carried() {
         assert!(want(GroupId(3)));
     })
     .await;
-    assert_eq!(to, Some(Destination { group: GroupId(3), settled: true }));
+    assert_eq!(to, Some(Destination { group: GroupId(3), settled: true, optional: false }));
 }
 
 #[tokio::test]
@@ -80,7 +80,7 @@ async fn changes_of_a_call_are_named_by_its_signature_and_its_number() {
         let mut headers = HeaderMap::new();
         headers.extend(number.map(|n| (HeaderName::from_static(CALL_NUMBER), n.parse().unwrap())));
         let two = async { [change_id().unwrap(), change_id().unwrap()] };
-        brought(&presented(signature), &headers, two).await
+        brought(Some(&presented(signature)), &headers, two).await
     };
     let [first, second] = names('a', None).await;
     assert_ne!(first, second, "each change for itself");

@@ -36,6 +36,7 @@ fn example() -> NodeConfig {
         federation: Federation::default(),
         links: Vec::new(),
         relearn: false,
+        distrust: None,
     }
 }
 

@@ -72,6 +72,10 @@ impl Driver {
             publish &= merge.publish;
             replaced = replaced.or(merge.replaced);
         }
+        if let Some(dot) = self.lane.fit(&mut writes)? {
+            self.metrics.alarms.inc();
+            tracing::error!(%dot, "a node writes more than `limits.written_bytes_max` allows: the rest is dropped");
+        }
         let (mut batch, changes) = self.store.merge(&writes, &clock, replaced.as_ref())?;
         for (proof, (origin, upto)) in &heads {
             put_head(&mut batch, *origin, *upto, proof);

@@ -1,8 +1,8 @@
 //! What the driver does for what nodes write: records into the view, a fresh incarnation where one is needed, and what is over forgotten.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
-use prost::Message as _;
+use bytes::Bytes;
 use tidegate_model::{BadRecord, region::RegionKey};
 use tidegate_replica::{GroupId, NodeId, Record};
 use tidegate_service::View;
@@ -11,7 +11,8 @@ use tidegate_store::StoreError;
 use super::Driver;
 use crate::{
     machine::{AnyState, generations, joining},
-    region::SWEEP_EVERY,
+    peer_door::gossip::is_gone,
+    region::{SWEEP_EVERY, Writing},
 };
 
 /// Takes a record into a view.
@@ -74,47 +75,55 @@ impl Driver {
         self.waiting.hollow.insert(group);
     }
 
-    /// Sees to this node's own writing, now and then.
+    /// Sees to this node's own writing, and forgets what counts no more, while the node does not write.
     pub(super) async fn tend_own(&mut self, now: Duration) {
-        if self.forgotten {
-            self.reincarnate().await;
-        }
-        if now.saturating_sub(self.swept) < SWEEP_EVERY {
+        if !self.forgotten && now < self.tended + TEND_EVERY {
             return;
         }
-        self.swept = now;
-        if let Err(error) = self.lane.sweep() {
-            tracing::warn!(%error, "what nodes wrote and is over could not be forgotten");
+        let lane = Arc::clone(&self.lane);
+        let Some(mut writing) = lane.pause() else { return };
+        self.tended = now;
+        let done = if self.forgotten {
+            self.reincarnate(&mut writing).await
+        } else {
+            self.sweep(&writing, now)
+        };
+        if let Err(error) = done {
+            tracing::error!(%error, "the records of nodes could not be tended");
         }
     }
 
-    /// Takes a fresh incarnation, and writes again under it what this node had written: peers may know something else under the old dots.
-    async fn reincarnate(&mut self) {
-        let lane = self.lane.clone();
-        let Some(mut writing) = lane.pause() else { return };
-        match lane.reincarnate(&mut writing).await {
-            Ok(incarnation) => {
-                tracing::error!(incarnation, "this node goes on under a fresh incarnation");
-                self.replica.write_as(incarnation);
-                self.forgotten = false;
-            }
-            Err(error) => {
-                tracing::error!(%error, "no fresh incarnation could be written down");
-                return;
-            }
+    fn sweep(&mut self, writing: &Writing, now: Duration) -> Result<(), StoreError> {
+        let (view, wall, me) = (self.views.load(), self.platform.wall().0, self.me);
+        self.replica.retire(|node| node != me && is_gone(&view.directory, node, wall));
+        let own = self.lane.origin(writing);
+        let strays = self.lane.strays(|origin| origin == own || self.replica.keeps(origin));
+        if strays.is_empty() && now < self.swept + SWEEP_EVERY {
+            return Ok(());
         }
-        drop(writing);
-        let view = self.views.load();
-        let own = view.region.quarantines().filter(|q| q.node == self.me.0);
-        let writes =
-            own.map(|q| (RegionKey::Quarantine(q.account, q.id.clone()), q.encode_to_vec().into()));
-        let mut writes: Vec<_> = writes.collect();
-        for account in view.region.accounts() {
-            let voids = view.region.voids_of(account, self.platform.wall().0);
-            writes.extend(
-                voids.map(|v| (RegionKey::Void(account, v.role.clone()), v.encode_to_vec().into())),
-            );
+        self.swept = now;
+        // A successor takes the older one's place with all that it had written.
+        for origin in strays.iter().filter(|origin| origin.node() == Some(me)) {
+            self.write_again(self.lane.legacy(writing, *origin)?);
         }
+        self.lane.sweep(writing, &strays)
+    }
+
+    /// Takes a fresh incarnation, and writes its denials again: peers may know something else under the old dots.
+    async fn reincarnate(&mut self, writing: &mut Writing) -> Result<(), StoreError> {
+        let old = self.lane.origin(writing);
+        let incarnation = self.lane.reincarnate(writing, self.replica.latest_incarnation()).await?;
+        tracing::error!(incarnation, "this node goes on under a fresh incarnation");
+        self.replica.write_as(incarnation);
+        self.forgotten = false;
+        let mut writes = self.lane.legacy(writing, old)?;
+        writes.retain(|(key, _)| !matches!(key, RegionKey::LastUsed(..)));
+        self.write_again(writes);
+        Ok(())
+    }
+
+    fn write_again(&self, writes: Vec<(RegionKey, Bytes)>) {
+        let lane = Arc::clone(&self.lane);
         tokio::spawn(async move {
             for part in writes.chunks(AT_ONCE) {
                 if let Err(error) = lane.append(part.to_vec()).await {
@@ -127,3 +136,5 @@ impl Driver {
 
 /// Records that are written again in one frame.
 const AT_ONCE: usize = 256;
+/// Displaced incarnations are looked for this often.
+const TEND_EVERY: Duration = Duration::from_secs(1);

@@ -57,6 +57,7 @@ async fn driver() -> (Driver, Gossip, Queues) {
         Arc::clone(&views),
         gossip.clone(),
         Arc::clone(&platform),
+        1 << 28,
     );
     let lane = Arc::new(lane.await.unwrap());
     let vouching = Arc::new(Vouching::alone(Arc::clone(&views), Arc::clone(&platform)));
@@ -81,6 +82,7 @@ async fn driver() -> (Driver, Gossip, Queues) {
         vouching,
         forgotten: false,
         answers: VecDeque::new(),
+        tended: Duration::ZERO,
         swept: Duration::ZERO,
     };
     (driver, gossip, queues)

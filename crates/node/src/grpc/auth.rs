@@ -151,6 +151,7 @@ where
         let Some(to) = to else { return answer.map(|answer| with_joined(answer, joined)) };
         let carried = match carrying::carry(core, to, &call).await {
             Ok(Some(carried)) => carrying::answered(carried),
+            Ok(None) if to.optional => return answer.map(|answer| with_joined(answer, joined)),
             Ok(None) if core.platform.monotonic() >= end => Err(carrying::elsewhere()),
             Ok(None) => match carrying::again(call, over) {
                 Ok(again) => {

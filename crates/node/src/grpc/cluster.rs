@@ -7,6 +7,7 @@ use tidegate_model::{
     command::{ChangeVoters, RegisterNode, RemoveNode},
     membership::SetIssuing,
     record,
+    version::VOTERS_SPEAK,
 };
 use tidegate_proto::cluster::v1::{
     ChangeVotersRequest, ChangeVotersResponse, ClearLinksRequest, ClearLinksResponse,
@@ -366,8 +367,23 @@ impl ClusterHandler {
         request: Request<SetIssuingRequest>,
     ) -> Result<Response<SetIssuingResponse>, Status> {
         let caller = operator(&self.0, &request, "tidegate:SetIssuing")?;
-        let SetIssuingRequest { request_id, id, allowed } = request.into_inner();
-        let command = Command::SetIssuing(SetIssuing { node: id, allowed });
+        let SetIssuingRequest { request_id, id, allowed, everywhere, distrust } =
+            request.into_inner();
+        if (everywhere || distrust) && self.0.views.load().directory.version() < VOTERS_SPEAK {
+            return Err(invalid(crate::distrust::TOO_OLD));
+        }
+        if distrust {
+            check(&caller, "tidegate:RemoveNode", "*").map_err(refuse)?;
+        }
+        if everywhere {
+            check(&caller, "tidegate:ChangeVoters", "*").map_err(refuse)?;
+        }
+        let command = Command::SetIssuing(SetIssuing {
+            node: id,
+            allowed: allowed || everywhere,
+            everywhere,
+            distrust,
+        });
         let metadata = self.command(caller, "tidegate:SetIssuing", request_id, command).await?;
         Ok(Response::new(SetIssuingResponse { metadata: Some(metadata) }))
     }

@@ -88,6 +88,7 @@ impl MembershipHandler {
 
 fn member(view: &View, node: &record::Node) -> Member {
     let state = match node.state {
+        _ if view.directory.is_distrusted(node.id) => "DISTRUSTED",
         node_state::DRAINING => "DRAINING",
         node_state::LEAVING => "LEAVING",
         _ => "ACTIVE",
@@ -177,6 +178,11 @@ impl MembershipHandler {
         let key = &core.cluster_key;
         let issued = get_federation_token(&view, &caller, &asked, now, &mut entropy, key);
         let issued = issued.map_err(refuse)?;
+        // Only a voter takes the call that the token is for.
+        if let Some(group) = crate::sessions::better_at(core, &issued.session).map_err(refuse)? {
+            let _no_door = carrying::want(group);
+            return Err(refuse(carrying::elsewhere()));
+        }
         let serving = view.directory.nodes().filter(|n| n.state == node_state::ACTIVE);
         let session = &issued.session;
         let token = JoinToken {

@@ -2,16 +2,8 @@
 
 use std::{sync::Arc, time::Duration};
 
-use bytes::Bytes;
 use futures::{StreamExt, stream::FuturesUnordered};
 use http_body_util::{BodyExt as _, Full};
-use tidegate_model::{
-    Command, Envelope,
-    command::caller_kind,
-    membership::{Change, Relocation},
-    version::CALLS_ARE_CARRIED,
-};
-use tidegate_policy::AccountId;
 use tidegate_proto::peer::v1::{
     AccountDigestsRequest, AccountDigestsResponse, Applied, CarryRequest, CarryResponse,
     ComeBackRequest, ComeBackResponse, Door, ForwardRequest, ForwardResponse, GossipRequest,
@@ -21,28 +13,27 @@ use tidegate_proto::peer::v1::{
     TransferLeaderResponse, forward_response::Result as Forwarded, gossip_request::Frame,
     peer_service_server::PeerService, raft_response::Result as Answer,
 };
-use tidegate_replica::{GroupId, Message, NodeId, Origin};
-use tidegate_service::{Reason, View};
+use tidegate_replica::{GroupId, NodeId, Origin};
+use tidegate_service::Reason;
 use tokio::sync::{Semaphore, SemaphorePermit};
-use tonic::{
-    Request, Response, Status, Streaming, body::Body, metadata::MetadataValue, service::Routes,
-};
+use tonic::{Request, Response, Status, Streaming, body::Body, service::Routes};
 use tower::{Layer as _, Service as _};
 
 use super::{
     auth::{self, Auth, AuthLayer},
     methods::{Answers, methods},
+    workload::ROLE_CREDENTIALS,
 };
 
 use crate::{
     admission, aws, carrying,
     core::{Core, Tried},
-    dial::{PeerIdentity, cluster_of},
-    divergence, forks,
-    gossip::Input,
-    marks,
-    peers::{EVICTED, development},
-    recovery, returning, upgrade,
+    dial::cluster_of,
+    divergence, marks,
+    peer_door::{self, Row as _},
+    peers::development,
+    recovery, returning,
+    shares::{Share, Shares},
 };
 
 /// Longest that a forwarded command may wait here.
@@ -54,26 +45,17 @@ const RAFT_AT_ONCE: usize = 1_024;
 async fn answer(core: Arc<Core>, from: NodeId, request: RaftRequest) -> RaftResponse {
     let number = GroupId(request.group);
     let result = match core.group(number) {
-        Some(_) if !votes(&core, from, number) => {
-            Err("only voters of a group speak in it".to_owned())
-        }
-        Some(_)
-            if core.origin(number)
-                != (Origin::Group { group: number, generation: request.generation }) =>
-        {
-            Err("the group is in another generation here".to_owned())
-        }
-        Some(_) if forks::check(&core, number).is_err() => {
-            Err("the group has two histories".to_owned())
-        }
-        Some(group) => group.handle(request.kind, request.body).await,
+        Some(group) => match request.check(&core, from) {
+            Ok(()) => group.handle(request.kind, request.body).await,
+            Err(refusal) => Err(refusal.message().to_owned()),
+        },
         None => Err("this node does not vote in that group yet".to_owned()),
     };
     let result = Some(result.map_or_else(Answer::Refusal, Answer::Body));
     RaftResponse { number: request.number, result }
 }
 
-/// Serves peers.
+/// Answers the messages that the peer door has admitted.
 #[derive(Clone, Debug)]
 pub(crate) struct PeerHandler {
     core: Arc<Core>,
@@ -81,163 +63,48 @@ pub(crate) struct PeerHandler {
     door: Auth<Routes>,
     /// Room for carried calls.
     places: Arc<Semaphore>,
+    shares: Arc<Shares>,
 }
 
 impl PeerHandler {
     pub(crate) fn new(core: Arc<Core>) -> Self {
         let door = AuthLayer::new(Arc::clone(&core)).layer(super::services(&core));
         let places = Arc::new(Semaphore::new(core.config.limits.calls_max));
-        Self { core, door, places }
+        let shares = Shares::new(core.config.limits.calls_max.div_ceil(2));
+        Self { core, door, places, shares }
     }
 
-    /// Room for one more call of another node's client.
-    fn place(&self) -> Result<SemaphorePermit<'_>, Status> {
-        let full = |_| Status::resource_exhausted("too many calls are carried here at once");
-        self.places.try_acquire().map_err(full)
+    /// Room for one more call of a peer's client. No peer has more than half of it.
+    fn place(&self, peer: NodeId) -> Result<(Share, SemaphorePermit<'_>), Status> {
+        let place = self.shares.take(peer.0).zip(self.places.try_acquire().ok());
+        place.ok_or_else(|| Status::resource_exhausted("too many calls are carried here at once"))
     }
+}
 
-    /// Whether this node does for clients of others what it does for its own.
-    fn check_votes(&self) -> Result<(), Status> {
-        if self.core.votes_nowhere() {
-            return Err(Status::failed_precondition("this node votes in nothing itself"));
+/// Serves peers. It is the only way to a [`PeerHandler`].
+#[derive(Clone, Debug)]
+pub(crate) struct Guarded(pub(crate) PeerHandler);
+
+/// Puts the peer door before each method.
+macro_rules! guarded {
+    ($($method:ident($request:ty) -> $answer:ty;)*) => {
+        methods! {
+            PeerService for Guarded;
+            [GossipStream = Answers<GossipResponse>]
+            [RaftStream = Answers<RaftResponse>]
+            $($method($request) -> $answer;)*
         }
-        Ok(())
-    }
-}
 
-/// The node at the other end: what its certificate says.
-fn certified<T>(request: &Request<T>) -> Result<NodeId, Status> {
-    let node = request.extensions().get::<PeerIdentity>().and_then(|i| i.node);
-    node.ok_or_else(|| Status::unauthenticated("only nodes come in here"))
-}
-
-/// What a peer may do here, by the directory as this node knows it, or before there is one by the settings.
-struct Standing {
-    member: bool,
-    founder: bool,
-}
-
-fn standing(core: &Core, view: &View, peer: NodeId) -> Standing {
-    let known = core.config.peers.iter().any(|p| p.node == peer.0);
-    if view.directory.cluster().is_none() {
-        let founder = core.config.founding.as_ref().is_some_and(|f| f.voters.contains(&peer.0));
-        return Standing { member: known || founder, founder };
-    }
-    let named = view.directory.nodes().any(|n| n.id == peer.0);
-    Standing { member: named || known && core.vouching.learns(), founder: false }
-}
-
-/// Whether a peer votes in a group.
-fn votes(core: &Core, peer: NodeId, group: GroupId) -> bool {
-    let view = core.views.load();
-    match view.directory.placement(group) {
-        Some(placement) => placement.speakers().any(|n| n == peer.0),
-        None => standing(core, &view, peer).founder,
-    }
-}
-
-/// Refuses whoever holds a certificate but is no member any more.
-fn check_member<T>(core: &Core, request: &Request<T>) -> Result<NodeId, Status> {
-    let peer = certified(request)?;
-    if standing(core, &core.views.load(), peer).member {
-        return Ok(peer);
-    }
-    Err(Status::permission_denied(format!("{peer} is not a member of this cluster")))
-}
-
-/// Refuses gossip of a node that was evicted, and lets it know.
-fn check_not_evicted(core: &Core, peer: NodeId) -> Result<(), Status> {
-    let view = core.views.load();
-    if !view.directory.departed(peer.0).is_some_and(|gone| gone.may_return) {
-        return Ok(());
-    }
-    let mut refusal = Status::permission_denied(format!("{peer} was evicted"));
-    refusal.metadata_mut().insert(EVICTED, MetadataValue::from_static("1"));
-    Err(refusal)
-}
-
-/// Whether a peer is trusted to have verified who the clients of a group are.
-fn speaks_for_clients(core: &Core, peer: NodeId, group: GroupId) -> bool {
-    let view = core.views.load();
-    // Only voters of this group and of the directory hold that version back: nobody else opens the older way.
-    let versions = [group, GroupId::DIRECTORY].map(|group| upgrade::version_of(&view, group));
-    if versions.iter().all(|version| *version >= CALLS_ARE_CARRIED) {
-        return votes(core, peer, group);
-    }
-    // Voters of older builds bring commands to other groups than theirs.
-    view.directory.placements().any(|p| p.speakers().any(|n| n == peer.0))
-        || standing(core, &view, peer).founder
-}
-
-/// Only who votes in the directory may speak for the cluster itself; but of its own signing key each node speaks. For clients of a group
-/// only its voters speak: they verified who calls, and are trusted with that group.
-fn check_speaker(
-    core: &Core,
-    peer: NodeId,
-    group: GroupId,
-    envelope: &Bytes,
-) -> Result<(), Status> {
-    let read = Envelope::from_bytes(envelope)
-        .map_err(|e| Status::invalid_argument(format!("the command can't be read: {e}")))?;
-    match &read.command {
-        Some(Command::AnnounceNode(said)) if said.node == peer.0 => return Ok(()),
-        Some(Command::AnnounceNode(_)) => {
-            return Err(Status::permission_denied("a node speaks for itself alone"));
+        impl Guarded {
+            $(async fn $method(&self, request: Request<$request>) -> Result<Response<$answer>, Status> {
+                let peer = peer_door::admit(&self.0.core, &request)?;
+                self.0.$method(peer, request).await
+            })*
         }
-        // Whoever an evicted node asks to be taken in again hands that on.
-        Some(Command::ChangeMembership(c)) if matches!(c.change, Some(Change::Readmit(_))) => {
-            return Ok(());
-        }
-        // All that it says this node has promised itself.
-        Some(Command::RecoverGroups(said))
-            if core.recoveries.has_closed(&core.views.load(), said) =>
-        {
-            return Ok(());
-        }
-        _ => {}
-    }
-    let system = read.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
-    let of_its_own = || concerned(core, &read).is_some_and(|group| votes(core, peer, group));
-    let of_itself = || match &read.command {
-        Some(Command::AddSigningKey(key)) => peer.0 == key.node,
-        _ => false,
     };
-    if !system && !speaks_for_clients(core, peer, group) {
-        let message = "only voters of a group act for its clients: carry the whole call";
-        return Err(Status::permission_denied(message));
-    }
-    if !system || votes(core, peer, GroupId::DIRECTORY) || of_its_own() || of_itself() {
-        return Ok(());
-    }
-    Err(Status::permission_denied("only voters of the directory act for the cluster"))
 }
 
-/// The group whose voters may say this for the cluster: that its voters are changed, and what becomes of an account that it hands over.
-fn concerned(core: &Core, envelope: &Envelope) -> Option<GroupId> {
-    let view = core.views.load();
-    let leaves = |account: u64, epoch: u64| {
-        let placement = view.directory.account(AccountId::from_u64(account).ok()?)?;
-        (placement.epoch == epoch && placement.previous != 0).then_some(GroupId(placement.previous))
-    };
-    match envelope.command.as_ref()? {
-        Command::VotersChanged(c) => Some(GroupId(c.group)),
-        Command::Relocate(c) => match c.step.as_ref()? {
-            Relocation::Adopt(c) => leaves(envelope.account, c.epoch),
-            Relocation::Fence(_) | Relocation::Release(_) => None,
-        },
-        Command::ChangeMembership(c) => match c.change.as_ref()? {
-            Change::Moved(c) => leaves(c.account, c.epoch),
-            Change::Released(c) => leaves(c.account, c.epoch),
-            _ => None,
-        },
-        _ => None,
-    }
-}
-
-methods! {
-    PeerService for PeerHandler;
-    [GossipStream = Answers<GossipResponse>]
-    [RaftStream = Answers<RaftResponse>]
+guarded! {
     gossip(Streaming<GossipRequest>) -> Answers<GossipResponse>;
     raft(Streaming<RaftRequest>) -> Answers<RaftResponse>;
     forward(ForwardRequest) -> ForwardResponse;
@@ -255,9 +122,9 @@ methods! {
 impl PeerHandler {
     async fn gossip(
         &self,
+        from: NodeId,
         request: Request<Streaming<GossipRequest>>,
     ) -> Result<Response<Answers<GossipResponse>>, Status> {
-        let identity = certified(&request)?;
         let cluster = cluster_of(request.metadata());
         let core = Arc::clone(&self.core);
         let mut frames = request.into_inner();
@@ -265,19 +132,18 @@ impl PeerHandler {
         else {
             return Err(Status::invalid_argument("a stream begins with a hello"));
         };
-        let from = NodeId(hello.node);
         if hello.cluster != core.config.cluster {
             return Err(Status::failed_precondition(format!(
                 "this is cluster `{}`, not `{}`",
                 core.config.cluster, hello.cluster
             )));
         }
-        if identity != from {
+        if hello.node != from.0 {
             return Err(Status::permission_denied(format!(
-                "the certificate is not that of {from}"
+                "the certificate is not that of n{}",
+                hello.node
             )));
         }
-        check_not_evicted(&core, from)?;
         let ours = development(&core.views.load());
         if ours != 0 && hello.development != 0 && ours != hello.development {
             return Err(Status::failed_precondition(
@@ -288,29 +154,13 @@ impl PeerHandler {
         let answers = async_stream::try_stream! {
             while let Some(frame) = frames.message().await? {
                 let Some(Frame::Message(message)) = frame.frame else { continue };
-                check_not_evicted(&core, from)?;
                 cluster.check(&core)?;
-                // What nodes write waits behind nothing that groups do: neither in the driver's queue, nor on the way to it.
-                let read = Message::decode(message.clone());
-                if let Ok(Message::Push { frame, .. } | Message::PullReply { frame, .. }) = &read
-                    && forks::is_frozen(&core, frame.origin)
-                {
-                    continue;
-                }
-                let read = read.map(|mut message| {
-                    let first = urgent && message.is_urgent();
-                    // Signatures are verified here, beside the machine, and each once.
-                    let input = match core.vouching.check(from, &mut message) {
-                        Ok(()) => Input::Said { from, message },
-                        Err(refused) => Input::Refused { from, refused },
-                    };
-                    (input, first)
-                });
-                match read {
-                    Ok((input, true)) => core.gossip.tell_urgent(input).await,
-                    Ok((input, false)) if urgent => core.gossip.offer(input),
-                    Ok((input, false)) => core.gossip.tell(input).await,
-                    Err(_) => core.gossip.tell(Input::Received { from, message }).await,
+                // What nodes write waits behind nothing that groups do.
+                match peer_door::gossip::admit(&core, from, message)? {
+                    Some(input) if urgent && input.is_urgent() => core.gossip.tell_urgent(input).await,
+                    Some(input) if urgent => core.gossip.offer(input),
+                    Some(input) => core.gossip.tell(input).await,
+                    None => {}
                 }
             }
             // The type of a stream that gives nothing.
@@ -321,10 +171,10 @@ impl PeerHandler {
 
     async fn raft(
         &self,
+        from: NodeId,
         request: Request<Streaming<RaftRequest>>,
     ) -> Result<Response<Answers<RaftResponse>>, Status> {
         let core = Arc::clone(&self.core);
-        let from = check_member(&core, &request)?;
         let cluster = cluster_of(request.metadata());
         let mut requests = request.into_inner();
         let answers = async_stream::try_stream! {
@@ -353,11 +203,10 @@ impl PeerHandler {
 
     async fn forward(
         &self,
+        _: NodeId,
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
-        let peer = check_member(&self.core, &request)?;
         let request = request.into_inner();
-        check_speaker(&self.core, peer, GroupId(request.group), &request.envelope)?;
         let patience = Duration::from_millis(request.patience_ms).min(FORWARD_MAX);
         let result = match self
             .core
@@ -375,9 +224,9 @@ impl PeerHandler {
 
     async fn read_index(
         &self,
+        _: NodeId,
         request: Request<ReadIndexRequest>,
     ) -> Result<Response<ReadIndexResponse>, Status> {
-        check_member(&self.core, &request)?;
         let groups = request.into_inner().groups.into_iter().map(GroupId).collect();
         let positions = self.core.read_index_here(groups).await;
         let positions = positions
@@ -394,15 +243,10 @@ impl PeerHandler {
 
     async fn transfer_leader(
         &self,
+        _: NodeId,
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let peer = check_member(&self.core, &request)?;
         let TransferLeaderRequest { group, to } = request.into_inner();
-        // Who votes in the directory has verified the operator who wants it.
-        if !votes(&self.core, peer, GroupId(group)) && !votes(&self.core, peer, GroupId::DIRECTORY)
-        {
-            return Err(Status::permission_denied("only voters say who leads a group"));
-        }
         let handed = self.core.transfer_leader_here(GroupId(group), NodeId(to)).await;
         let refusal = handed.as_ref().err().cloned().unwrap_or_default();
         let leader = handed.ok().flatten().map_or(0, |leader| leader.0);
@@ -411,71 +255,63 @@ impl PeerHandler {
 
     async fn account_digests(
         &self,
+        _: NodeId,
         request: Request<AccountDigestsRequest>,
     ) -> Result<Response<AccountDigestsResponse>, Status> {
-        check_member(&self.core, &request)?;
         let digests = divergence::answer(&self.core, request.into_inner());
         digests.map(Response::new).map_err(|e| Status::internal(e.to_string()))
     }
 
     async fn recover(
         &self,
+        _: NodeId,
         request: Request<RecoverRequest>,
     ) -> Result<Response<RecoverResponse>, Status> {
-        check_member(&self.core, &request)?;
         recovery::steps::answer(&self.core, request.into_inner()).await.map(Response::new)
     }
 
     async fn come_back(
         &self,
+        _: NodeId,
         request: Request<ComeBackRequest>,
     ) -> Result<Response<ComeBackResponse>, Status> {
-        let identity = certified(&request)?;
         let request = request.into_inner();
-        if identity.0 != request.node {
-            let message = format!("the certificate is not that of n{}", request.node);
-            return Err(Status::permission_denied(message));
-        }
         returning::answer(&self.core, request).await.map(Response::new)
     }
 
     async fn introduce(
         &self,
+        _: NodeId,
         request: Request<IntroduceRequest>,
     ) -> Result<Response<IntroduceResponse>, Status> {
-        let caller = check_member(&self.core, &request)?;
         let request = request.into_inner();
-        if caller.0 != request.node {
-            return Err(Status::permission_denied("a node speaks for itself alone"));
-        }
         admission::answer(&self.core, request).await.map(Response::new)
     }
 
     async fn remember(
         &self,
+        _: NodeId,
         request: Request<RememberRequest>,
     ) -> Result<Response<RememberResponse>, Status> {
-        let caller = check_member(&self.core, &request)?;
         let request = request.into_inner();
-        if caller.0 != request.node {
-            return Err(Status::permission_denied("a node speaks for itself alone"));
-        }
         Ok(Response::new(marks::answer(&self.core, request)))
     }
 
     async fn carry(
         &self,
+        carrier: NodeId,
         request: Request<CarryRequest>,
     ) -> Result<Response<CarryResponse>, Status> {
-        let carrier = check_member(&self.core, &request)?;
-        self.check_votes()?;
-        let _place = self.place()?;
+        let _place = self.place(carrier)?;
         let call = request.into_inner().call.unwrap_or_default();
         let door = call.door();
         let (mut parts, body, source) = carrying::unpacked(call)?;
         let answer = match door {
             Door::Grpc => {
-                let presented = match auth::brought(&parts) {
+                // A workload's proof is in its message, and its call changes nothing.
+                let presented =
+                    (parts.uri.path() != ROLE_CREDENTIALS).then(|| auth::brought(&parts));
+                let presented = match presented.transpose() {
                     Ok(presented) => presented,
                     Err(error) => {
                         return carrying::packed(super::status::status(&error).into_http())
@@ -488,7 +324,7 @@ impl PeerHandler {
                 let headers = parts.headers.clone();
                 let body = Body::new(Full::new(body).map_err(|never| match never {}));
                 let call = self.door.clone().call(http::Request::from_parts(parts, body));
-                let call = carrying::noting(carrying::brought(&presented, &headers, call));
+                let call = carrying::noting(carrying::brought(presented.as_ref(), &headers, call));
                 let (answer, to) = Box::pin(call).await;
                 let answer = match answer {
                     Ok(answer) => carrying::packed(answer).await?,
@@ -510,11 +346,10 @@ impl PeerHandler {
 
     async fn grant(
         &self,
+        carrier: NodeId,
         request: Request<GrantRequest>,
     ) -> Result<Response<GrantResponse>, Status> {
-        let carrier = check_member(&self.core, &request)?;
-        self.check_votes()?;
-        let _place = self.place()?;
+        let _place = self.place(carrier)?;
         let call = request.into_inner().call.unwrap_or_default();
         let door = call.door();
         let (parts, body, source) = carrying::unpacked(call)?;

@@ -7,7 +7,7 @@ use prost::Message as _;
 use tidegate_authn::payload_hash;
 use tidegate_model::{
     Command, Envelope,
-    region::{Quarantine, RegionKey, target_kind},
+    region::{Claim, Quarantine, RegionKey, target_kind},
 };
 use tidegate_policy::{AccountId, UnixMillis};
 use tidegate_proto::region::v1::{
@@ -18,7 +18,7 @@ use tidegate_proto::region::v1::{
 };
 use tidegate_replica::{Clock, GroupId, Scope};
 use tidegate_service::{
-    Caller, Contain, Named, Reason, ServiceError, check_list, is_operator, lift, quarantine,
+    Caller, Contain, Named, Reason, ServiceError, check_list, is_operator, judge, lift, quarantine,
     quarantines, remaining, void_sessions,
 };
 use tonic::{Request, Response, Status};
@@ -214,14 +214,20 @@ impl QuarantineHandler {
         let view = core.views.load();
         let now = core.platform.wall();
         let (account, void) =
-            void_sessions(&view, &caller, &request.role_arn, before, now).map_err(refuse)?;
+            void_sessions(&view, &caller, &request.role_arn, before, core.me, now)
+                .map_err(refuse)?;
         let role = void.role.clone();
-        if void.before > view.region.void_before(account.as_u64(), &role, now.0) {
+        let counts = judge(&view, view.account(account).map_err(refuse)?);
+        let holds =
+            void.before.max(view.region.void_before(account.as_u64(), &role, now.0, &counts));
+        // Another node's word may cease to count, so only this node's own spares the write.
+        let is_own =
+            |claim: Claim<'_>| matches!(claim, Claim::Void(writer, _) if writer == core.me);
+        if void.before > view.region.void_before(account.as_u64(), &role, now.0, &is_own) {
             let key = RegionKey::Void(account.as_u64(), role.clone());
             let value = void.encode_to_vec().into();
             core.region_lane.append(vec![(key, value)]).await.map_err(refuse)?;
         }
-        let holds = core.views.load().region.void_before(account.as_u64(), &role, now.0);
         let issued_before = Some(wire::timestamp(UnixMillis(holds)));
         Ok(Response::new(VoidSessionsResponse { issued_before }))
     }

@@ -15,7 +15,7 @@ use super::{methods::methods, status::refuse, wire};
 use crate::{
     aws::{SHOWN_CALLER, packed_percent},
     core::Core,
-    operations, vouching,
+    operations, sessions, vouching,
 };
 
 /// Serves sessions.
@@ -90,6 +90,7 @@ impl StsHandler {
         )
         .map_err(refuse)?;
         let session = &assumed.session;
+        sessions::begun(core, session).map_err(refuse)?;
         Ok(Response::new(AssumeRoleResponse {
             assumed_role_arn: assumed.arn,
             assumed_role_id: format!("{}:{}", session.role_id, session.name),

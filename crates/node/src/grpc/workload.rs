@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use bytes::BufMut as _;
+use prost::Message as _;
 use tidegate_authn::InstanceSecret;
 use tidegate_model::{
     AccountState, Command, Reply, ResourceKind,
@@ -9,6 +11,7 @@ use tidegate_model::{
 };
 use tidegate_policy::UnixMillis;
 use tidegate_proto::{
+    peer::v1::{CarriedCall, Door},
     sts::v1::Credentials,
     workload::v1::{
         self as pb, instance_service_server::InstanceService,
@@ -23,10 +26,14 @@ use super::{methods::methods, status::refuse, wire};
 use crate::{
     core::Core,
     operations::{self, Done, Subject, draw},
-    vouching,
+    sessions, vouching,
 };
 
 const KIND: ResourceKind = ResourceKind::Instance;
+
+/// The path of the call by which a workload gets its credentials.
+pub(super) const ROLE_CREDENTIALS: &str =
+    "/tidegate.workload.v1.WorkloadService/GetRoleCredentials";
 
 /// Serves instances of the caller's account.
 #[derive(Clone, Debug)]
@@ -162,6 +169,28 @@ methods! {
     get_role_credentials(pb::GetRoleCredentialsRequest) -> pb::GetRoleCredentialsResponse;
 }
 
+/// Brings a workload's request to a voter.
+async fn from_voter(
+    core: &Core,
+    group: GroupId,
+    request: &pb::GetRoleCredentialsRequest,
+) -> Option<pb::GetRoleCredentialsResponse> {
+    // gRPC's prefix: one byte of flags and four of length.
+    let mut body = vec![0];
+    body.put_u32(u32::try_from(request.encoded_len()).ok()?);
+    request.encode(&mut body).ok()?;
+    let (method, uri) = ("POST".to_owned(), ROLE_CREDENTIALS.to_owned());
+    let call = CarriedCall {
+        door: Door::Grpc.into(),
+        method,
+        uri,
+        body: body.into(),
+        ..CarriedCall::default()
+    };
+    let answer = sessions::from_voter(core, group, &call).await?;
+    pb::GetRoleCredentialsResponse::decode(answer.body.get(5..)?).ok()
+}
+
 impl WorkloadHandler {
     async fn get_role_credentials(
         &self,
@@ -183,8 +212,15 @@ impl WorkloadHandler {
             instance_credentials(&view, &proof, seconds, now, &mut entropy, &core.cluster_key)
                 .map_err(refuse)?;
         let session = &given.session;
+        if let Some(group) = sessions::better_at(core, session).map_err(refuse)?
+            && let Some(answer) = from_voter(core, group, &r).await
+        {
+            return Ok(Response::new(answer));
+        }
         let (instance_profile_arn, instance_profile_id) = given.profile;
         Ok(Response::new(pb::GetRoleCredentialsResponse {
+            duration_seconds: u32::try_from(session.expires.saturating_sub(now.0) / 1_000)
+                .unwrap_or(u32::MAX),
             account_id: proof.account.to_string(),
             instance_id: proof.instance,
             region: given.region,

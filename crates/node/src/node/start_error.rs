@@ -82,6 +82,9 @@ pub enum StartError {
     /// The state of a group.
     #[error("the state of a group can't be read")]
     State(#[from] std::io::Error),
+    /// It can't carry out `--distrust`.
+    #[error("--distrust is refused: {0}")]
+    Distrust(String),
 }
 
 impl StartError {

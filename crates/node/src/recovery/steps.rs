@@ -60,14 +60,14 @@ pub(crate) async fn answer(
         named = all.map(|group| RecoverGroup { group, ..RecoverGroup::default() }).collect();
     }
     // Whoever only looks waits for nobody: it would count as lost.
-    let one_at_a_time = match step {
-        RecoveryStep::Look => None,
-        _ => Some(core.recovering.lock().await),
-    };
+    // Nor does a peer without an order keep the operator waiting.
+    let refusal = named.iter().find_map(|group| allowed(core, step, group, &signed).err());
+    let changes = step != RecoveryStep::Look && refusal.is_none();
+    let one_at_a_time = if changes { Some(core.recovering.lock().await) } else { None };
     let quorums = named.iter().map(|g| async {
         // Whoever asks for it: a group that works is not ended. One that was begun anew has been asked for before.
         let begun = core.recoveries.seed(&core.views.load(), GroupId(g.group)).is_some();
-        let works = step != RecoveryStep::Look && !begun;
+        let works = changes && !begun;
         works && core.read_index(GroupId(g.group), QUORUM_MAX).await.is_ok()
     });
     let quorums = futures::future::join_all(quorums).await;
@@ -75,7 +75,9 @@ pub(crate) async fn answer(
     for (named, works) in named.iter().zip(quorums) {
         let refusal = if works {
             format!("a quorum of g{} answers: there is nothing to recover", named.group)
-        } else if let Err(why) = allowed(core, step, named, &signed) {
+        } else if let Some(why) =
+            refusal.clone().or_else(|| allowed(core, step, named, &signed).err())
+        {
             why
         } else {
             take(core, step, named, &signed).await?

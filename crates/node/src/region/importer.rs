@@ -2,13 +2,20 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_model::{CallerRef, Command, Envelope, command::caller_kind};
+use tidegate_model::{
+    CallerRef, Command, Envelope,
+    command::{ImportRegion, caller_kind},
+    version::VOTERS_SPEAK,
+};
 use tidegate_policy::AccountId;
+use tidegate_service::judge;
 
-use crate::core::Core;
+use crate::{core::Core, upgrade};
 
 /// How often a leader looks, beside every change of its view.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// A leader looks this often for imports of distrusted nodes.
+const WITHDRAW_EVERY: Duration = Duration::from_secs(2);
 /// How long it rests between two looks: a view that changes all the time is not looked through each time.
 const PAUSE: Duration = Duration::from_millis(20);
 /// How long one import may take.
@@ -19,8 +26,13 @@ const AT_ONCE: usize = 50;
 /// Imports, as long as the node lives.
 pub(crate) async fn run(core: Arc<Core>) {
     let mut changes = core.views.changes();
+    let mut due = Duration::ZERO;
     loop {
-        let imports = commands(&core);
+        let now = core.platform.monotonic();
+        let imports = commands(&core, now >= due);
+        if now >= due && imports.is_empty() {
+            due = now + WITHDRAW_EVERY;
+        }
         let proposed = imports.iter().map(|envelope| propose(&core, envelope));
         futures::future::join_all(proposed).await;
         if imports.is_empty() {
@@ -31,15 +43,21 @@ pub(crate) async fn run(core: Arc<Core>) {
 }
 
 /// One import for each account of which something is missing, in the groups that this node leads.
-fn commands(core: &Core) -> Vec<Envelope> {
+/// `everywhere`: also in accounts of which only imports of a distrusted node may be left.
+fn commands(core: &Core, everywhere: bool) -> Vec<Envelope> {
     let view = core.views.load();
     let now = core.platform.wall().0;
     let import = |number: u64| {
         let account = AccountId::from_u64(number).ok()?;
         let leads = core.group(view.group_of(account).ok()?).is_some_and(|g| g.is_leading());
         let state = leads.then(|| view.account(account).ok()).flatten()?;
-        let is_operators = view.directory.cluster().is_some_and(|c| c.operator == number);
-        let missing = state.to_import(&view.region, now, AT_ONCE, is_operators)?;
+        let mut missing = state.to_import(&view.region, now, AT_ONCE, &judge(&view, state))?;
+        if upgrade::version_of(&view, view.group_of(account).ok()?) < VOTERS_SPEAK {
+            missing.withdrawn.clear();
+        }
+        if missing == ImportRegion::default() {
+            return None;
+        }
         let command = Command::ImportRegion(missing);
         let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
         Some(Envelope {
@@ -49,7 +67,11 @@ fn commands(core: &Core) -> Vec<Envelope> {
             ..Envelope::default()
         })
     };
-    view.region.accounts().into_iter().filter_map(import).collect()
+    let mut accounts = view.region.accounts();
+    if everywhere && view.directory.has_distrusted() {
+        accounts.extend(view.directory.accounts().map(|place| place.account));
+    }
+    accounts.into_iter().filter_map(import).collect()
 }
 
 /// Proposes an import at this node alone, and waits until its view has it: else the same would be proposed again.

@@ -32,7 +32,8 @@ async fn start(engine: &Arc<dyn Engine>) -> Rig {
     let views = Arc::new(Views::new(View::default(), Arc::clone(&platform)));
     let (gossip, queues) = Gossip::new();
     let lane =
-        RegionLane::open(ME, store.clone(), Arc::clone(&views), gossip.clone(), platform).await;
+        RegionLane::open(ME, store.clone(), Arc::clone(&views), gossip.clone(), platform, 1 << 28)
+            .await;
     Rig { lane: Arc::new(lane.unwrap()), views, gossip, queues, store }
 }
 
@@ -84,7 +85,7 @@ async fn a_fresh_incarnation_numbers_anew_and_is_kept() {
     let rig = start(&engine).await;
     let first = rig.lane.append(vec![quarantine("a", 5)]).await.unwrap();
     let mut writing = rig.lane.pause().unwrap();
-    let fresh = rig.lane.reincarnate(&mut writing).await.unwrap();
+    let fresh = rig.lane.reincarnate(&mut writing, 0).await.unwrap();
     drop(writing);
     let next = rig.lane.append(vec![quarantine("b", 5)]).await.unwrap();
     assert_eq!(next, Dot { origin: Origin::Node { node: ME, incarnation: fresh }, sequence: 1 });
@@ -129,7 +130,7 @@ async fn what_is_over_leaves_store_and_view() {
         ])
         .await
         .unwrap();
-    rig.lane.sweep().unwrap();
+    rig.lane.sweep(&rig.lane.pause().unwrap(), &BTreeSet::new()).unwrap();
     assert_eq!(ids(&rig.views.load()), ["ended"]);
     assert!(rig.views.load().region.uses(u64::MAX).last_used(ACCOUNT, "AKIAOLD").is_none());
     assert!(rig.views.load().region.uses(u64::MAX).last_used(ACCOUNT, "AKIANEW").is_some());

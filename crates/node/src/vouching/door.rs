@@ -79,12 +79,17 @@ impl Vouching {
     pub(crate) fn check_handed_over(&self, from: NodeId, frame: &mut Frame) -> bool {
         let Origin::Node { node: writer, .. } = frame.origin else { return false };
         let view = self.views.load();
-        if from == writer || !view.directory.has_signing_keys() {
-            return true;
+        if from != writer {
+            // A gap may be a denial that it leaves out. A writer that is still there fills that itself.
+            let mut sequences: Vec<u64> = frame.records.iter().map(|r| r.dot.sequence).collect();
+            sequences.sort_unstable();
+            let has_left = view.directory.node(writer.0).is_none();
+            let follow =
+                |upto: u64, next: u64| if has_left || next - 1 <= upto { next } else { upto };
+            frame.upto = sequences.into_iter().fold(frame.after, follow);
+            frame.records.retain(|record| record.dot.sequence <= frame.upto);
         }
-        let last = frame.records.iter().map(|record| record.dot.sequence).max();
-        frame.upto = frame.upto.min(last.unwrap_or_default());
-        last.is_some() && self.check_own(&view, from, writer, frame, false).is_ok()
+        frame.upto > frame.after && self.check_own(&view, from, writer, frame, false).is_ok()
     }
 
     fn check_group(
@@ -97,8 +102,6 @@ impl Vouching {
     ) -> Result<(), Doubt> {
         let taught = group == GroupId::DIRECTORY && page.is_some() && self.is_taught_by(from);
         match view.directory.placement(group) {
-            // Its own groups a node has from their logs, and pays no heed to gossip of them.
-            Some(own) if own.speakers().any(|n| n == self.me.0) => return Ok(()),
             Some(_) if !Self::is_signed(view, group) => return Ok(()),
             // A group of which the directory says nothing here yet.
             None if !taught => return Err(None),
@@ -114,7 +117,14 @@ impl Vouching {
             frame.proof = None;
             return Ok(());
         }
-        let Some(bytes) = &frame.proof else { return forged("nobody has signed it") };
+        let Some(bytes) = &frame.proof else {
+            // A voter signs only once it has heard that its key is known.
+            return if self.speaks(view, group, from.0) {
+                Err(None)
+            } else {
+                forged("nobody has signed it")
+            };
+        };
         let Ok(mut proof) = BatchProof::decode(bytes.clone()) else {
             return forged("its signature can't be read");
         };
@@ -142,7 +152,7 @@ impl Vouching {
         Ok(())
     }
 
-    /// What a node writes is signed record by record; without that, as before the node had a key, the node itself and voters are believed.
+    /// What a node writes is signed record by record; without that, as before the node had a key, the node itself and voters of the directory are believed.
     fn check_own(
         &self,
         view: &View,
@@ -151,8 +161,7 @@ impl Vouching {
         frame: &Frame,
         pushed: bool,
     ) -> Result<(), Doubt> {
-        let votes = || view.directory.placements().any(|p| p.speakers().any(|n| n == from.0));
-        let believed = from == writer || votes();
+        let believed = from == writer || view.directory.votes(from.0, GroupId::DIRECTORY);
         if pushed && from != writer {
             return forged(format!("{from} sends it unasked in the name of {writer}"));
         }

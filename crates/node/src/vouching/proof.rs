@@ -7,8 +7,11 @@ use prost::{
         DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
     },
 };
-use tidegate_authn::merkle::{self, Hash};
-use tidegate_replica::{Frame, Origin, Record};
+use tidegate_authn::{
+    NodeKey,
+    merkle::{self, Hash},
+};
+use tidegate_replica::{Frame, NodeId, Origin, Record};
 
 /// What the signature of a batch of a group is for.
 pub(super) const BATCH: &str = "tidegate batch v1";
@@ -132,6 +135,23 @@ pub(super) fn leaf_of(frame: &Frame, state: &[u8]) -> Hash {
     frame_leaf(frame.origin, frame.after, frame.upto, &records, state)
 }
 
+/// Signs one frame of a group as `node` of the cluster with this id. `state` is the hash of the group's
+/// state behind the frame. Simulated peers use it; a node signs whole steps.
+pub fn sign_frame(key: &NodeKey, node: NodeId, cluster: &str, frame: &mut Frame, state: &Hash) {
+    let root = merkle::root(&[leaf_of(frame, state)]);
+    let proof = BatchProof {
+        node: node.0,
+        key: key_id(&key.public()),
+        signature: Bytes::copy_from_slice(&key.sign(BATCH, &[cluster.as_bytes(), &root])),
+        size: 1,
+        state: Bytes::copy_from_slice(state),
+        after: frame.after,
+        records: Bytes::copy_from_slice(&records_hash(&frame.records)),
+        ..BatchProof::default()
+    };
+    frame.proof = Some(proof.encode_to_vec().into());
+}
+
 /// The leaf of a record of a node, whose value is `payload` and the proof.
 pub(super) fn own_leaf(record: &Record, payload: &[u8]) -> Hash {
     merkle::leaf([&record.dot.origin.to_bytes()[..], &head(record), &record.key, payload])
@@ -148,7 +168,7 @@ pub(super) fn join(payload: &[u8], proof: &OwnProof) -> Bytes {
 }
 
 /// A value without its proof, and the proof where it has one.
-pub(super) fn part(value: &Bytes) -> (Bytes, Option<OwnProof>) {
+pub(crate) fn part(value: &Bytes) -> (Bytes, Option<OwnProof>) {
     let mut rest = value.clone();
     while rest.has_remaining() {
         let at = value.len() - rest.remaining();

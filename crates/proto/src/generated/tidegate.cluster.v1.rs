@@ -196,6 +196,12 @@ pub struct SetIssuingRequest {
     /// Whether they count; false: all that it has issued are void, and those that it will.
     #[prost(bool, tag = "3")]
     pub allowed: bool,
+    /// They count at every node, though this one does not vote. Guard it as a voter then. Implies `allowed`.
+    #[prost(bool, tag = "4")]
+    pub everywhere: bool,
+    /// The node was taken: nobody hears it any more, and its sessions and quarantines are void. This is never undone.
+    #[prost(bool, tag = "5")]
+    pub distrust: bool,
 }
 /// It is written down.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

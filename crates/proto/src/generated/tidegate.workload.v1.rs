@@ -142,6 +142,9 @@ pub struct GetRoleCredentialsResponse {
     /// How fresh the view was that allowed it.
     #[prost(message, optional, tag = "10")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+    /// The credentials last this long. A node that reaches no voter gives less than was asked for.
+    #[prost(uint32, tag = "11")]
+    pub duration_seconds: u32,
 }
 /// Generated client implementations.
 pub mod instance_service_client {

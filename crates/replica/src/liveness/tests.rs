@@ -22,7 +22,7 @@ fn meeting(node: u64, seed: u64, members: &Arc<Members>) -> Liveness {
 struct Room {
     now: Duration,
     nodes: BTreeMap<NodeId, Liveness>,
-    flying: Vec<(Duration, NodeId, Bytes)>,
+    flying: Vec<(Duration, NodeId, NodeId, Bytes)>,
     silent: Option<NodeId>,
 }
 
@@ -42,9 +42,9 @@ impl Room {
             let (due, later) =
                 core::mem::take(&mut self.flying).into_iter().partition(|(at, ..)| *at <= self.now);
             self.flying = later;
-            let due: Vec<(Duration, NodeId, Bytes)> = due;
-            for (_, to, packet) in due {
-                let packets = self.nodes.get_mut(&to).unwrap().receive(self.now, &packet);
+            let due: Vec<(Duration, NodeId, NodeId, Bytes)> = due;
+            for (_, from, to, packet) in due {
+                let packets = self.nodes.get_mut(&to).unwrap().receive(self.now, from, &packet);
                 sent.extend(packets.into_iter().map(|(other, p)| (to, other, p)));
             }
             for (me, node) in &mut self.nodes {
@@ -53,7 +53,7 @@ impl Room {
             }
             for (from, to, packet) in sent {
                 if self.silent != Some(from) && self.silent != Some(to) {
-                    self.flying.push((self.now + ONE_WAY, to, packet));
+                    self.flying.push((self.now + ONE_WAY, from, to, packet));
                 }
             }
         }
@@ -94,7 +94,7 @@ fn a_node_that_restarts_is_taken_back() {
 fn packets_that_cannot_be_read_change_nothing() {
     let mut liveness = Liveness::new(NodeId(1), 1);
     for packet in [&b""[..], b"\xff\xff\xff\xff\xff", &[0; 1_400]] {
-        liveness.receive(Duration::ZERO, packet);
+        liveness.receive(Duration::ZERO, NodeId(2), packet);
     }
     assert!(liveness.alive.is_empty());
 }
@@ -107,4 +107,22 @@ fn a_large_cluster_that_starts_at_once_calls_few_and_meets_all() {
     assert!(first <= 100 * (ANNOUNCES_MAX + 2), "{first} packets");
     room.run(Duration::from_secs(8));
     assert_eq!(room.dead(), [], "all have met");
+}
+
+#[test]
+fn a_packet_brings_no_stranger_and_speaks_for_its_sender_alone() {
+    let id = |node| Identified { node, round: 0 };
+    let header =
+        Header { src: id(2), src_incarnation: 0, dst: id(1), message: foca::Message::Gossip };
+    let mut packet = Vec::new();
+    PostcardCodec.encode_header(&header, &mut packet).unwrap();
+    packet.put_u16(2);
+    for node in [3, 99] {
+        PostcardCodec.encode_member(&foca::Member::alive(id(node)), &mut packet).unwrap();
+    }
+    let mut liveness = meeting(1, 1, &members(3));
+    liveness.receive(Duration::ZERO, NodeId(3), &packet);
+    assert!(liveness.alive.is_empty());
+    liveness.receive(Duration::ZERO, NodeId(2), &packet);
+    assert_eq!(liveness.alive, [NodeId(2), NodeId(3)].into());
 }

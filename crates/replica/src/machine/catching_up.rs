@@ -31,7 +31,7 @@ impl Replica {
         }
     }
 
-    fn ask(&mut self, question: Question) {
+    pub(super) fn ask(&mut self, question: Question) {
         let Question { to, origin, after, base, nonce } = question;
         self.send(to, Lane::Urgent, Message::Pull { origin, after, base, nonce });
     }
@@ -45,11 +45,12 @@ impl Replica {
         let ahead = |(origin, sequence): &(Origin, u64)| {
             let sequence = self.end_of(*origin).min(*sequence);
             let lacks = !self.is_own(*origin) && sequence > self.merged.get(*origin);
-            lacks && self.has_base_of(*origin)
+            lacks && self.takes(*origin, sequence) && !self.lacks_past(*origin, merged)
         };
         let ahead: Vec<(Origin, u64)> = merged.iter().filter(ahead).collect();
+        self.take_over(now, from, &ahead);
         for (origin, sequence) in ahead {
-            if self.believes(from, origin) || self.worth_hearing(origin, sequence) {
+            if self.believes(from, origin) || self.worth_hearing(from, origin, sequence) {
                 self.pull(now, origin, from);
             }
         }
@@ -143,6 +144,8 @@ impl Replica {
             Continuation::Done => match records.proof(origin, upto) {
                 Proof::Unneeded => None,
                 Proof::There(proof) => Some(proof),
+                // Only voters vouch for a past generation, so waiting here would be in vain.
+                Proof::Missing if self.end_of(origin) < u64::MAX => return self.decline(&answer),
                 Proof::Missing => return,
             },
             _ => None,
@@ -158,9 +161,23 @@ impl Replica {
         }
     }
 
+    /// Ends an answer before its cut: the peer then asks another node.
+    fn decline(&mut self, answer: &Answer) {
+        let Answer { to, origin, nonce, number, after, .. } = *answer;
+        let frame =
+            Frame { origin, after, upto: after, records: Vec::new(), trace: None, proof: None };
+        let (cut, next) = (u64::MAX, Continuation::Done);
+        self.send(
+            to,
+            Lane::Bulk,
+            Message::PullReply { nonce, answer: number, frame, cut, next, replaces: false },
+        );
+    }
+
     /// A page of a pull has arrived.
     pub(super) fn page(&mut self, now: Duration, from: NodeId, page: Page, records: &dyn Records) {
         let origin = page.frame.origin;
+        self.look_at_own(from, &page.frame);
         let ours = self.is_own(origin) || self.stuck.contains(&origin);
         if ours || !self.takes(origin, page.frame.upto) {
             return;
@@ -168,6 +185,8 @@ impl Replica {
         match self.pulls.page(now, from, page) {
             Step::Wait => {}
             Step::Ask(question) => self.ask(question),
+            // Nothing vouches for these pages yet, and a later frame would publish them.
+            Step::Spill(..) if !self.is_first_hand(from, origin) => self.pulls.abandon(origin),
             Step::Spill(staged, question) => {
                 self.merge(Incoming::new(from, origin, staged.records), records);
                 if let Some(question) = question {
@@ -193,9 +212,14 @@ impl Replica {
         if !moves {
             self.go_on(now, from, origin, false, records);
         } else if !self.believes(from, origin) {
-            self.hearsay.insert(origin, upto);
-            let incoming = Incoming::new(from, origin, staged.records);
-            self.merge(Incoming { hearsay: true, ..incoming }, records);
+            // Only a signed record proves that the incarnation exists.
+            if !staged.records.is_empty() {
+                let incoming = Incoming::new(from, origin, staged.records);
+                self.merge(Incoming { hearsay: true, ..incoming }, records);
+            }
+            if self.keeps(origin) {
+                self.hearsay.insert((origin, from), upto);
+            }
         } else if let Some(proof) = staged.proof {
             let replaced = staged.replaces.map(|kept| Replaced { origin, kept });
             let (writes, spilled) = (staged.records, staged.spilled);

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::Replica;
-use crate::{GroupId, Origin};
+use crate::{Clock, GroupId, Origin};
 
 impl Replica {
     /// Where the past generations of groups ended, each the sequence of its last write. From here on nothing of a generation is taken from
@@ -38,9 +38,17 @@ impl Replica {
             .all(|(generation, end)| self.merged.get(Origin::Group { group, generation }) >= *end)
     }
 
+    /// True if a peer's clock shows more of an earlier generation than this node has. A new node sees
+    /// that before the directory tells it where generations ended.
+    pub(super) fn lacks_past(&self, origin: Origin, theirs: &Clock) -> bool {
+        let Origin::Group { group, generation: generation @ 1.. } = origin else { return false };
+        let past = Origin::Group { group, generation: generation - 1 };
+        self.merged.get(past) < theirs.get(past).min(self.end_of(past))
+    }
+
     /// Whether a frame of `origin` up to here may be taken.
     pub(super) fn takes(&self, origin: Origin, upto: u64) -> bool {
-        upto <= self.end_of(origin) && self.has_base_of(origin)
+        upto <= self.end_of(origin) && self.has_base_of(origin) && self.has_place_for(origin)
     }
 }
 

@@ -95,6 +95,13 @@ impl Replica {
     pub(super) fn merge(&mut self, incoming: Incoming, records: &dyn Records) {
         let Incoming { from, origin, upto, records: writes, replaces, trace, proof, hearsay } =
             incoming;
+        if !self.has_place_for(origin) {
+            return;
+        }
+        self.place(origin);
+        if !self.keeps(origin) {
+            return;
+        }
         let aside = self.judge(from, &writes, records);
         let clock: Clock = upto.map(|upto| (origin, upto)).into_iter().collect();
         self.merged.join(&clock);

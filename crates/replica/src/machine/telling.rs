@@ -20,7 +20,7 @@ impl Replica {
     ///
     /// Positions that are not yet durable here are not acknowledged and raise [`Alarm::NotDurable`].
     pub fn published(&mut self, positions: &Clock, digests: &[(GroupId, [u8; 32])]) {
-        let ahead = positions.iter().filter(|(o, s)| self.published.get(*o) < *s);
+        let ahead = positions.iter().filter(|(o, s)| self.published.get(*o) < *s && self.keeps(*o));
         let (moved, early): (Vec<_>, Vec<_>) =
             ahead.partition(|(o, s)| self.is_own(*o) || self.durable.get(*o) >= *s);
         for (origin, sequence) in early {

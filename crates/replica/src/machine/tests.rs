@@ -3,6 +3,7 @@
 mod hostile;
 mod memory;
 mod rules;
+mod taken;
 mod vouching;
 mod world;
 

@@ -18,6 +18,7 @@ const PING_EVERY: Duration = Duration::from_millis(500);
 impl Replica {
     /// Lets time pass.
     pub fn tick(&mut self, now: Duration, _records: &dyn Records) {
+        self.now = now;
         let packets = self.liveness.tick(now);
         self.swim(packets);
         self.reroute(now);
@@ -74,6 +75,7 @@ impl Replica {
         {
             let trip = now.saturating_sub(sent);
             peer.trips.add(trip);
+            self.liveness.answered(now, from);
             if let Some(member) = self.members.get(from) {
                 self.region_trips.entry(member.region.clone()).or_default().add(trip);
             }

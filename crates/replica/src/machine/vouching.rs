@@ -6,10 +6,13 @@
 use core::time::Duration;
 
 use super::{Alarm, CaughtUp, Replica, merging::Incoming};
-use crate::{Dot, NodeId, Origin, Records, catch_up::RETRIES};
+use crate::{Clock, Dot, GroupId, NodeId, Origin, Records, catch_up::RETRIES};
+
+/// A node that only passes things on has this long to bring what a writer or voter offers.
+const SECOND_HAND_MAX: Duration = Duration::from_secs(5);
 
 impl Replica {
-    /// From now on only the writer itself and voters are believed that what a node wrote is complete. What others tell of it is merged, so
+    /// From now on only the writer itself and voters of the directory are believed that what a node wrote is complete. What others tell of it is merged, so
     /// that a denial works, and the clock stands until one of those says the same: nobody can make a node pass over what another wrote.
     ///
     /// What groups write is vouched for by what stands in its frames, whoever sends them.
@@ -20,19 +23,54 @@ impl Replica {
     /// Whether `from` is believed that nothing of what `origin` wrote is missing in what it sends.
     pub(super) fn believes(&self, from: NodeId, origin: Origin) -> bool {
         let Origin::Node { node: writer, .. } = origin else { return true };
-        let votes = || self.members.get(from).is_some_and(|m| !m.voter_of.is_empty());
+        let votes =
+            || self.members.get(from).is_some_and(|m| m.voter_of.contains(&GroupId::DIRECTORY));
         !self.strict || writer == from || self.members.is_empty() || votes()
     }
 
+    /// True if `from` writes the origin, votes in it or votes in the directory, or if no voter is known.
+    pub(super) fn is_first_hand(&self, from: NodeId, origin: Origin) -> bool {
+        let Some(group) = origin.group() else { return self.believes(from, origin) };
+        let votes = |group| self.members.voters().get(&group).is_none_or(|all| all.contains(&from));
+        !self.strict || votes(group) || votes(GroupId::DIRECTORY)
+    }
+
+    /// Asks a first-hand peer for what it offered a while ago, and nobody has brought since. An origin
+    /// has one pull at a time, so a source that answers and never ends would else hold it for good.
+    pub(super) fn take_over(&mut self, now: Duration, from: NodeId, ahead: &[(Origin, u64)]) {
+        if !self.strict {
+            return;
+        }
+        let offered: Clock =
+            ahead.iter().copied().filter(|(o, _)| self.is_first_hand(from, *o)).collect();
+        let Some(peer) = self.peers.get_mut(&from) else { return };
+        let overdue = peer.offered.take_if(|offered| now >= offered.0 + SECOND_HAND_MAX);
+        if peer.offered.is_none() && !offered.is_empty() {
+            peer.offered = Some(Box::new((now, offered.clone())));
+        }
+        for (origin, sequence) in overdue.iter().flat_map(|overdue| overdue.1.iter()) {
+            let after = self.merged.get(origin);
+            let is_served =
+                self.pulls.source(origin).is_some_and(|source| self.is_first_hand(source, origin));
+            if after < sequence.min(offered.get(origin))
+                && !is_served
+                && let Some(question) = self.pulls.take_over(now, origin, from, after)
+            {
+                self.counters.pulls_rerouted += 1;
+                self.ask(question);
+            }
+        }
+    }
+
     /// Whether somebody who is not believed is asked for it all the same: where nobody better has it, and once.
-    pub(super) fn worth_hearing(&self, origin: Origin, sequence: u64) -> bool {
+    pub(super) fn worth_hearing(&self, from: NodeId, origin: Origin, sequence: u64) -> bool {
         let have = self.merged.get(origin);
         let better = |(node, peer): (&NodeId, &super::PeerState)| {
             peer.merged(origin) > have
                 && self.believes(*node, origin)
                 && self.liveness.is_alive(*node)
         };
-        self.hearsay.get(&origin).is_none_or(|heard| *heard < sequence)
+        self.hearsay.get(&(origin, from)).is_none_or(|heard| *heard < sequence)
             && !self.peers.iter().any(better)
     }
 

@@ -374,15 +374,16 @@ fn void_sessions_end_and_who_knows_of_it_issues_good_ones() {
     let mut rig = Rig::new();
     let ada = rig.caller(ACCOUNT, "ada");
     let old = rig.session(&rig.assume(&ada).unwrap());
-    let (account, void) = void_sessions(&rig.view, &ada, ROLE, None, NOW).unwrap();
+    let (account, void) = void_sessions(&rig.view, &ada, ROLE, None, NODE, NOW).unwrap();
     rig.region(&RegionKey::Void(account.as_u64(), void.role.clone()), &void);
     assert_eq!(why(rig.stands(&old)), Reason::SessionVoid);
     let fresh = rig.assume(&ada).unwrap();
     assert_eq!(fresh.session.issued, NOW.0 + CLOCK_SKEW_MAX_MILLIS);
     assert!(rig.stands(&rig.session(&fresh)).is_ok());
     let future = Some(UnixMillis(NOW.0 + 1));
-    let voids =
-        |caller: &Caller, role: &str, before| void_sessions(&rig.view, caller, role, before, NOW);
+    let voids = |caller: &Caller, role: &str, before| {
+        void_sessions(&rig.view, caller, role, before, NODE, NOW)
+    };
     assert_eq!(why(voids(&ada, ROLE, future)), Reason::ValidationError);
     assert_eq!(why(voids(&ada, ADA, None)), Reason::ValidationError);
     assert_eq!(why(voids(&rig.caller(ACCOUNT, "bob"), ROLE, None)), Reason::AccessDenied);

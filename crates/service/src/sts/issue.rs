@@ -7,7 +7,11 @@ use tidegate_model::ids;
 use tidegate_model::version::{FOUND_ENTITIES, WIDE_POLICIES};
 use tidegate_policy::{AccountId, PolicyDocument, PolicyKind, aws, aws_managed};
 
-use crate::{Reason, ServiceError, View, authenticate::needs_no_signature};
+use crate::{
+    Reason, ServiceError, View,
+    authenticate::{counts_everywhere, needs_no_signature},
+    sts::SESSION_SECONDS_MIN,
+};
 
 /// A session that is to be made.
 #[derive(Debug)]
@@ -69,7 +73,7 @@ pub(crate) fn issue(
     let access_key_id = ids::session_key_id(order.account, &draw());
     let secret: String =
         [draw(), draw(), draw()].concat().iter().map(|b| letter(*b)).take(40).collect();
-    let session = Session {
+    let mut session = Session {
         kind: order.kind,
         account: order.account,
         role_id: order.entity,
@@ -83,6 +87,11 @@ pub(crate) fn issue(
         attributes: SessionAttributes { ahead: issued - begun, ..order.attributes },
         federation: order.federation,
     };
+    if key.node().is_some_and(|node| !counts_everywhere(view, node, &session)) {
+        // Clients then ask again soon, and get a voter's session once there is one.
+        session.expires =
+            session.expires.min(order.issued + u64::from(SESSION_SECONDS_MIN) * 1_000);
+    }
     let mut nonce = [0; 12];
     entropy(&mut nonce);
     let token =

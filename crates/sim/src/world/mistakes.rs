@@ -6,21 +6,24 @@ use parking_lot::Mutex;
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_node::{Node, config::NodeConfig};
+use tidegate_store::{Committer, Engine, NodeStore, StoreError};
 use turmoil::Sim;
 
 use super::{Alert, Alerts, Cluster, Copied, Disk, SimPlatform, Skew, host};
-use crate::{office::Change, plan::Fault};
+use crate::{hostile::Adversary, office::Change, plan::Fault};
 
 /// In this time a copy has heard that its original runs.
 const REFUSED_WITHIN: Duration = Duration::from_secs(6);
 
-/// A start that the node must refuse.
+/// A start that the node must refuse, or that is not the node's.
 #[derive(Clone, Debug)]
 pub(super) enum Mistake {
     /// The disk is a copy of a running node's, or another node's.
     Disk(Arc<Disk>),
     /// The cluster key is another one.
     Key,
+    /// An adversary runs in its place.
+    Taken(Adversary),
 }
 
 impl Mistake {
@@ -33,6 +36,7 @@ impl Mistake {
     ) {
         match self {
             Self::Disk(disk) => platform.disk = disk,
+            Self::Taken(adversary) => return adversary.run().await,
             Self::Key => config.cluster_key.set_file_name("wrong.key"),
         }
         let node = config.node;
@@ -73,6 +77,24 @@ impl Cluster {
             *machine.mistake.lock() = mistake;
         }
         self.start_again(sim, node);
+    }
+
+    /// Gives a node's host, and with it its certificate, to an adversary.
+    pub(crate) fn take_over(&mut self, sim: &mut Sim<'_>, node: u64, adversary: Adversary) {
+        self.restart_with(sim, node, Some(Mistake::Taken(adversary)));
+    }
+
+    /// Changes the settings that a node starts with next.
+    pub(crate) fn configure(&self, node: u64, change: impl FnOnce(&mut NodeConfig)) {
+        if let Some(machine) = self.machines.get(&node) {
+            change(&mut machine.config.lock());
+        }
+    }
+
+    /// A copy of a node's store.
+    pub(crate) fn store(&self, node: u64) -> Result<NodeStore, StoreError> {
+        let engine: Arc<dyn Engine> = self.copied_disk(node);
+        NodeStore::open(Arc::clone(&engine), Committer::inline(engine))
     }
 
     /// Starts a copy of a node on a host of its own.

@@ -151,7 +151,7 @@ fn request(
     let mut message = DynamicMessage::new(descriptor.clone());
     for field in verb.fields {
         match field.kind {
-            Kind::Flag => {
+            Kind::Flag | Kind::Consent => {
                 if said.get_flag(field.name) {
                     set(&mut message, field.path, field.name, "true")?;
                 }

@@ -31,6 +31,9 @@ pub(crate) struct Args {
     /// that the settings name, as a new node does.
     #[arg(long)]
     relearn: bool,
+    /// Does what `tidegate cluster distrust NODE` does, without an operator's key. For one start of a voter of the directory.
+    #[arg(long, value_name = "NODE")]
+    distrust: Option<u64>,
 }
 
 /// Waits for SIGINT or SIGTERM.
@@ -69,6 +72,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failu
     rustix::process::umask(Mode::from_raw_mode(0o077));
     let mut config = read(args.config.as_deref(), &args.set)?;
     config.relearn = args.relearn;
+    config.distrust = args.distrust;
     if args.print_config {
         print(&config.to_toml()?)?;
         return Ok(ExitCode::SUCCESS);

@@ -429,5 +429,6 @@ fn node_config(
         federation: Federation::default(),
         links: Vec::new(),
         relearn: false,
+        distrust: None,
     }
 }

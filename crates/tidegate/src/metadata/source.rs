@@ -17,6 +17,8 @@ use tonic::{
 const CONNECT_MAX: Duration = Duration::from_secs(2);
 /// How long one node may take to answer.
 const CALL_MAX: Duration = Duration::from_secs(5);
+/// A node without a voter gives short credentials that count only there: they are replaced this soon.
+const SHORT_ROTATION: Duration = Duration::from_mins(1);
 /// Before nodes are asked again that did not answer, or refused.
 const ASK_AGAIN: Duration = Duration::from_secs(1);
 
@@ -132,14 +134,21 @@ impl Source {
         loop {
             let pause = match self.fetch().await {
                 Ok(answer) => {
-                    let workload = workload(answer, self.duration);
+                    // Nodes of older builds name no duration.
+                    let given = Duration::from_secs(answer.duration_seconds.into());
+                    let lasts = if given.is_zero() { self.duration } else { given };
+                    let workload = workload(answer, lasts);
                     tracing::info!(
                         key = workload.access_key_id,
                         "the role's credentials are fresh"
                     );
-                    ends = tokio::time::Instant::now() + self.duration;
+                    ends = tokio::time::Instant::now() + lasts;
                     state.send_replace(State::Given(Arc::new(workload)));
-                    self.rotate_every
+                    if lasts < self.duration {
+                        self.rotate_every.min(SHORT_ROTATION)
+                    } else {
+                        self.rotate_every
+                    }
                 }
                 Err(Failed::Refused(why)) => {
                     tracing::warn!(why, "the role's credentials are refused");

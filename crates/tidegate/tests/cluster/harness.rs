@@ -16,6 +16,7 @@ use serde::Deserialize;
 use tempfile::TempDir;
 use tidegate_client::{Client, Credentials};
 use tidegate_proto::{
+    cluster::v1::{DescribeClusterRequest, DescribeNodeRequest},
     cluster::v1::{Node, RegisterNodeRequest, RegisterNodeResponse},
     common::v1::{Consistency, consistency::Mode},
     decision::v1::{AuthorizeRequest, AuthorizeResponse, Question},
@@ -151,6 +152,22 @@ impl Cluster {
         }
         for node in NODES {
             self.serves(node).await;
+        }
+    }
+
+    /// Waits until the five nodes have every group at the newest apply version of their program.
+    pub(crate) async fn upgraded(&self) {
+        for node in NODES {
+            eventually("every group is at the newest version", async || {
+                let client = self.client(node).await;
+                let said = futures::join!(
+                    client.send(&DescribeNodeRequest {}),
+                    client.send(&DescribeClusterRequest {})
+                );
+                let (Ok(own), Ok(cluster)) = said else { return false };
+                cluster.groups.iter().all(|group| group.apply_version == own.apply_version_max)
+            })
+            .await;
         }
     }
 

@@ -44,7 +44,7 @@ const REGIONS: [&str; 3] = ["eu-central-1", "us-east-1", "ap-southeast-2"];
 const ALONE: u64 = 5;
 
 /// Cuts the last region off from the others at every node, or heals it.
-async fn cut(cluster: &Cluster, partitioned: bool) {
+pub(crate) async fn cut(cluster: &Cluster, partitioned: bool) {
     for node in NODES {
         let client = cluster.client(node).await;
         for other in &REGIONS[..2] {

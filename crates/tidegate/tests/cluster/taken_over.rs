@@ -1,6 +1,8 @@
 //! A read replica is taken: its certificate, its cluster key and all that it has seen are the adversary's. It speaks to the other nodes as that
 //! node, and nothing changes there.
 
+mod rows;
+
 use std::{fs, sync::Arc};
 
 use prost::bytes::Bytes;
@@ -11,6 +13,7 @@ use tidegate_model::{
     record::User,
     region::{Quarantine, RegionKey, Target, target_kind},
 };
+use tidegate_node::platform::{Platform as _, TokioPlatform};
 use tidegate_proto::peer::v1::{GossipRequest, Hello, Lane, gossip_request::Frame as Sent};
 use tidegate_replica::{Dot, Frame, GroupId, Message, NodeId, Origin, Record, Stamp};
 use tonic::Code;
@@ -24,6 +27,10 @@ use crate::{
 const TAKEN: u64 = 5;
 const OTHERS: [u64; 2] = [4, 1];
 const ALARMS: &str = "tidegate_alarms_total";
+
+fn now() -> u64 {
+    TokioPlatform::new().wall().0
+}
 
 fn record(origin: Origin, sequence: u64, key: Bytes, value: &impl prost::Message) -> Record {
     Record {
@@ -91,25 +98,28 @@ async fn say(cluster: &Cluster, to: u64, lane: Lane, messages: &[Message]) {
     assert!(answers.message().await.unwrap().is_none(), "it heard all of it");
 }
 
-/// A session of the operator's account, sealed with the key of the cluster and signed with a key of the adversary's in the name of n1.
-fn forged_session(cluster: &Cluster, account: u64) -> Credentials {
+/// A session of an account's root user, sealed with the cluster key. `signer`: a node's number and a key's seed.
+fn forged_session(cluster: &Cluster, account: u64, signer: Option<(u64, &[u8])>) -> Credentials {
     let mut path = String::new();
     cluster.configure(TAKEN, |s| s["cluster_key"].as_str().unwrap().clone_into(&mut path));
     let text = fs::read_to_string(cluster.path().join(path)).unwrap();
-    let mine = Arc::new(NodeKey::from_seed(&[7; 32]).unwrap());
-    mine.is_known_now();
-    let key = ClusterKey::from_hex(&text).unwrap().issuing_as(1, mine);
+    let mut key = ClusterKey::from_hex(&text).unwrap();
+    if let Some((node, seed)) = signer {
+        let mine = Arc::new(NodeKey::from_seed(seed).unwrap());
+        mine.is_known_now();
+        key = key.issuing_as(node, mine);
+    }
     let access_key_id = tidegate_model::ids::session_key_id(account, &[7; 16]);
     let secret = "x".repeat(40);
     let session = Session {
-        kind: SessionKind::Role,
+        kind: SessionKind::User,
         account,
-        role_id: "AROA".to_owned(),
+        role_id: String::new(),
         name: "eve".to_owned(),
         access_key_id: access_key_id.clone(),
         secret: Secret::new(secret.clone()),
-        issued: 1,
-        expires: u64::MAX,
+        issued: now(),
+        expires: now() + 3_600_000,
         policies: None,
         lineage: Vec::new(),
         attributes: SessionAttributes::default(),
@@ -156,16 +166,15 @@ async fn a_read_replica_that_was_taken_forges_nothing_at_others() {
         say(&cluster, node, Lane::Bulk, &bulk).await;
         let urgent = [forged_quarantine(account), forged_silence(1), forged_silence(2)];
         say(&cluster, node, Lane::Urgent, &urgent).await;
-        // A voter has its own groups from their logs, and pays no heed to what anybody else says of them.
-        let told = if node == 1 { 3 } else { 5 };
-        eventually("each forgery is told", async || cluster.metric(node, ALARMS) >= alarms + told)
+        eventually("each forgery is told", async || cluster.metric(node, ALARMS) >= alarms + 5)
             .await;
         let log = fs::read_to_string(cluster.log(node)).unwrap();
         assert!(log.contains("n5 sent a forgery in the name of n2.77:1"), "who sent it is named");
         let client = cluster.client(node).await;
         assert!(!users(&client, None).await.unwrap().contains("eve"));
         authorize(&client, question()).await.expect("the operator is not contained");
-        let session = connect(&cluster, node, forged_session(&cluster, account)).await;
+        let session =
+            connect(&cluster, node, forged_session(&cluster, account, Some((1, &[7; 32])))).await;
         let refused = authorize(&session, question()).await.unwrap_err();
         assert_eq!(refused.code(), Code::Unauthenticated, "{refused}");
         assert!(refused.message().contains("node n1"), "{refused}");

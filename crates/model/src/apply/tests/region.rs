@@ -24,7 +24,11 @@ fn quarantine(id: &str, kind: u32, target: &str) -> Quarantine {
 }
 
 fn import(quarantines: &[Quarantine]) -> Command {
-    Command::ImportRegion(ImportRegion { quarantines: quarantines.to_vec(), voids: Vec::new() })
+    Command::ImportRegion(ImportRegion {
+        withdrawn: Vec::new(),
+        quarantines: quarantines.to_vec(),
+        voids: Vec::new(),
+    })
 }
 
 fn lift(quarantines: &[Quarantine], by_operator: bool) -> Command {
@@ -172,7 +176,7 @@ fn sessions_are_void_from_the_import_on() {
     };
     world.apply_as(session(1), "", create_user("a")).unwrap();
     let void = VoidSessions { before: 100, role: "AROAr".into(), issuer: String::new() };
-    let import = ImportRegion { quarantines: Vec::new(), voids: vec![void] };
+    let import = ImportRegion { withdrawn: Vec::new(), quarantines: Vec::new(), voids: vec![void] };
     world.apply_as(system(), "", Command::ImportRegion(import)).unwrap();
     let refused = world.apply_as(session(1), "", create_user("b"));
     assert_eq!(kind(refused), RejectionKind::SessionVoid);

@@ -1,7 +1,7 @@
 //! The cluster as an organization: the operator's account manages it, all others are its members.
 
 use tidegate_model::{Command, Envelope, command::ChangeFeatures};
-use tidegate_policy::{AccountId, Arn, UnixMillis};
+use tidegate_policy::{AccountId, Arn};
 use tidegate_query::{Code, Fields, Refusal, Value};
 use tidegate_replica::GroupId;
 use tidegate_service::{AssumeRoot, View, assume_root as assume};
@@ -129,11 +129,7 @@ pub(super) async fn assume_root(call: &Call<'_>) -> Outcome {
     let mut entropy = |bytes: &mut [u8]| core.platform.entropy(bytes);
     let now = core.platform.wall();
     let assumed = assume(&seen, &caller, &request, now, &mut entropy, &core.cluster_key)?;
-    let credentials = Fields::new()
-        .with("AccessKeyId", &*assumed.session.access_key_id)
-        .with("SecretAccessKey", assumed.session.secret.expose())
-        .with("SessionToken", &*assumed.token)
-        .with("Expiration", UnixMillis(assumed.session.expires));
+    let credentials = super::sts::credentials(core, &assumed.session, &assumed.token)?;
     let source = &assumed.session.attributes.source_identity;
     let output = Fields::new().with("Credentials", credentials).with_text("SourceIdentity", source);
     call.seen(&seen, output)

@@ -107,13 +107,18 @@ pub(in crate::aws) fn packed(input: &Fields) -> Result<Option<i64>, Refusal> {
     Ok(Some(i64::try_from(percent).unwrap_or(100)))
 }
 
-/// A session as answers have it.
-pub(in crate::aws) fn credentials(session: &Session, token: &str) -> Fields {
-    Fields::new()
+/// A session as answers have it. The door may give a voter's session in its place.
+pub(in crate::aws) fn credentials(
+    core: &crate::core::Core,
+    session: &Session,
+    token: &str,
+) -> Result<Fields, Refusal> {
+    crate::sessions::begun(core, session)?;
+    Ok(Fields::new()
         .with("AccessKeyId", &*session.access_key_id)
         .with("SecretAccessKey", session.secret.expose())
         .with("SessionToken", token)
-        .with("Expiration", UnixMillis(session.expires))
+        .with("Expiration", UnixMillis(session.expires)))
 }
 
 fn seconds(call: &Call<'_>) -> u32 {
@@ -152,7 +157,7 @@ pub(super) async fn assume_role(call: &Call<'_>) -> Outcome {
         .with("AssumedRoleId", format!("{}:{}", session.role_id, session.name))
         .with("Arn", &*assumed.arn);
     let output = Fields::new()
-        .with("Credentials", credentials(session, &assumed.token))
+        .with("Credentials", credentials(core, session, &assumed.token)?)
         .with("AssumedRoleUser", user)
         .with_some("PackedPolicySize", packed)
         .with_text("SourceIdentity", &session.attributes.source_identity);
@@ -169,7 +174,7 @@ pub(super) async fn get_session_token(call: &Call<'_>) -> Outcome {
     let now = core.platform.wall();
     let key = &core.cluster_key;
     let issued = begin(&seen, &caller, seconds(call), mfa_at, now, &mut entropy, key)?;
-    let fields = credentials(&issued.session, &issued.token);
+    let fields = credentials(core, &issued.session, &issued.token)?;
     call.seen(&seen, Fields::new().with("Credentials", fields))
 }
 
@@ -196,7 +201,7 @@ pub(super) async fn get_federation_token(call: &Call<'_>) -> Outcome {
         .with("FederatedUserId", format!("{account}:{name}"))
         .with("Arn", format!("arn:{partition}:sts::{account}:federated-user/{name}"));
     let output = Fields::new()
-        .with("Credentials", credentials(&issued.session, &issued.token))
+        .with("Credentials", credentials(core, &issued.session, &issued.token)?)
         .with("FederatedUser", user)
         .with_some("PackedPolicySize", packed);
     call.seen(&seen, output)

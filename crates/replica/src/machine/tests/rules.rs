@@ -42,7 +42,7 @@ pub(super) fn frame(origin: Origin, after: u64, upto: u64) -> Frame {
     Frame { origin, after, upto, records, trace: None, proof: None }
 }
 
-fn push(origin: Origin, after: u64, upto: u64) -> Message {
+pub(super) fn push(origin: Origin, after: u64, upto: u64) -> Message {
     Message::Push { frame: frame(origin, after, upto), hops: 1 }
 }
 
@@ -77,6 +77,17 @@ impl Rig {
         Self { replica, store: Memory::default(), now: NOW }
     }
 
+    /// The same as a node runs it. Node 1 votes in the directory, too, and node 3 in a group of its own.
+    pub(super) fn strict() -> Self {
+        let mut rig = Self::new();
+        let mut members: Vec<Member> = rig.replica.members().cloned().collect();
+        members[0].voter_of.push(GroupId::DIRECTORY);
+        members[2].voter_of.push(GroupId(3));
+        rig.replica.set_members(members);
+        rig.replica.believe_writers_and_voters();
+        rig
+    }
+
     /// What is to be done but to go on with answers, which is done.
     pub(super) fn outputs(&mut self) -> Vec<Output> {
         let mut outputs = Vec::new();
@@ -94,7 +105,7 @@ impl Rig {
         self.outputs()
     }
 
-    fn tick(&mut self, after: Duration) -> Vec<Output> {
+    pub(super) fn tick(&mut self, after: Duration) -> Vec<Output> {
         self.now += after;
         self.replica.tick(self.now, &self.store);
         self.outputs()

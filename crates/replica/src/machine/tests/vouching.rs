@@ -116,13 +116,12 @@ fn who_has_nothing_to_vouch_with_is_no_source() {
 
 #[test]
 fn nobody_is_believed_that_anothers_writing_is_complete() {
-    let mut rig = Rig::new();
-    rig.replica.believe_writers_and_voters();
+    let mut rig = Rig::strict();
     let writer = Origin::Node { node: NodeId(9), incarnation: 1 };
     let (records, trace, proof) = (vec![], None, None);
     let silence = crate::Frame { origin: writer, after: 0, upto: 1_000, records, trace, proof };
     let push = Message::Push { frame: silence, hops: 1 };
-    assert_eq!(rig.hear(NEIGHBOUR, push.clone()), [], "it votes in nothing");
+    assert_eq!(rig.hear(NEIGHBOUR, push.clone()), [], "it does not vote in the directory");
     assert_eq!(rig.replica.merged_clock().get(writer), 0);
     assert_eq!(merges(&rig.hear(HOME, push)).len(), 1, "a voter is believed");
     assert_eq!(rig.replica.merged_clock().get(writer), 1_000);

@@ -1,0 +1,235 @@
+//! The one place where a peer's claim is proven.
+//!
+//! Each message of the peer door has a [`Row`]: who may send it, and what bounds its values. Handlers
+//! get a message from [`admit`] alone, so one without a row does not compile. The same table stands in
+//! `docs/adr/0136-no-node-speaks-for-another.md`. Signatures are verified by [`crate::vouching`].
+
+mod commands;
+pub(crate) mod gossip;
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tidegate_proto::peer::v1::{
+    AccountDigestsRequest, CarryRequest, ComeBackRequest, ForwardRequest, GossipRequest,
+    GrantRequest, IntroduceRequest, RaftRequest, ReadIndexRequest, RecoverRequest, RememberRequest,
+    TransferLeaderRequest,
+};
+use tidegate_replica::{GroupId, NodeId, Origin};
+use tidegate_service::View;
+use tonic::{Request, Status, Streaming};
+
+use crate::{core::Core, dial::PeerIdentity, forks, returning};
+
+/// A peer that has sent nothing for this long is taken for unreachable.
+const SILENCE: Duration = Duration::from_secs(3);
+/// A peer may ask for costly work once in this time, on average.
+const PACE: Duration = Duration::from_millis(250);
+/// It may be this far ahead of that pace.
+const PACE_AHEAD: Duration = Duration::from_secs(5);
+
+/// The things that the door remembers of members.
+#[derive(Debug, Default)]
+pub(crate) struct PeerDoor {
+    /// The monotonic time of each one's last gossip.
+    heard: Mutex<BTreeMap<NodeId, Duration>>,
+    /// The monotonic time up to which each one has spent its pace.
+    spent: Mutex<BTreeMap<NodeId, Duration>>,
+    /// Set while an emptied store fills.
+    pub(crate) refill: Mutex<Option<Refill>>,
+}
+
+/// An emptied store must not fill itself from another node that the same recovery has left behind.
+#[derive(Debug, Default)]
+pub(crate) struct Refill {
+    /// The directory's generation, once a quorum has confirmed it.
+    pub(crate) generation: Option<u32>,
+    /// The peers that have shown that generation.
+    sources: BTreeSet<NodeId>,
+}
+
+/// True if a peer has gossiped a moment ago, or this node has only just started.
+pub(crate) fn hears(core: &Core, peer: NodeId) -> bool {
+    let last = core.peer_door.heard.lock().get(&peer).copied().unwrap_or(core.own.started);
+    core.platform.monotonic() < last + SILENCE
+}
+
+/// Refuses a peer that asks for costly work too often.
+fn pace(core: &Core, peer: NodeId) -> Result<(), Status> {
+    let (now, mut all) = (core.platform.monotonic(), core.peer_door.spent.lock());
+    let spent = all.entry(peer).or_default();
+    require(*spent < now + PACE_AHEAD, "this node asks too often")?;
+    *spent = now.max(*spent) + PACE;
+    Ok(())
+}
+
+fn require(holds: bool, rule: &str) -> Result<(), Status> {
+    if holds { Ok(()) } else { Err(Status::permission_denied(rule)) }
+}
+
+/// What a peer may do here, by the directory as this node knows it, or before there is one by the settings.
+struct Standing {
+    member: bool,
+    founder: bool,
+}
+
+fn standing(core: &Core, view: &View, peer: NodeId) -> Standing {
+    let known = core.config.peers.iter().any(|p| p.node == peer.0);
+    if view.directory.cluster().is_none() {
+        let founder = core.config.founding.as_ref().is_some_and(|f| f.voters.contains(&peer.0));
+        return Standing { member: known || founder, founder };
+    }
+    let named = view.directory.node(peer.0).is_some();
+    Standing { member: named || known && core.vouching.learns(), founder: false }
+}
+
+/// Whether a peer votes in a group.
+fn votes(core: &Core, peer: NodeId, group: GroupId) -> bool {
+    let view = core.views.load();
+    match view.directory.placement(group) {
+        Some(_) => view.directory.votes(peer.0, group),
+        None => standing(core, &view, peer).founder,
+    }
+}
+
+fn check_trusted(view: &View, peer: NodeId) -> Result<(), Status> {
+    require(!view.directory.is_distrusted(peer.0), "an operator has distrusted this node")
+}
+
+fn check_itself(peer: NodeId, named: u64) -> Result<(), Status> {
+    require(peer.0 == named, "a node speaks for itself alone")
+}
+
+/// One row of the table.
+pub(crate) trait Row {
+    /// False if a certificate is enough: an evicted node must hear that it was evicted.
+    const MEMBERS_ONLY: bool = true;
+
+    /// Refuses a message that this peer may not send.
+    fn check(&self, core: &Core, peer: NodeId) -> Result<(), Status>;
+}
+
+/// Holds a call against its row, and gives the node that the certificate names.
+pub(crate) fn admit<T: Row>(core: &Core, request: &Request<T>) -> Result<NodeId, Status> {
+    let peer = request.extensions().get::<PeerIdentity>().and_then(|i| i.node);
+    let peer = peer.ok_or_else(|| Status::unauthenticated("only nodes come in here"))?;
+    let view = core.views.load();
+    check_trusted(&view, peer)?;
+    if T::MEMBERS_ONLY && !standing(core, &view, peer).member {
+        return Err(Status::permission_denied(format!("{peer} is not a member of this cluster")));
+    }
+    request.get_ref().check(core, peer)?;
+    Ok(peer)
+}
+
+/// Each of its messages passes [`gossip::admit`].
+impl Row for Streaming<GossipRequest> {
+    const MEMBERS_ONLY: bool = false;
+
+    fn check(&self, core: &Core, peer: NodeId) -> Result<(), Status> {
+        gossip::check_not_evicted(&core.views.load(), peer)
+    }
+}
+
+/// Each of its messages has the next row.
+impl Row for Streaming<RaftRequest> {
+    fn check(&self, _: &Core, _: NodeId) -> Result<(), Status> {
+        Ok(())
+    }
+}
+
+impl Row for RaftRequest {
+    fn check(&self, core: &Core, peer: NodeId) -> Result<(), Status> {
+        let (group, generation) = (GroupId(self.group), self.generation);
+        require(votes(core, peer, group), "only voters of a group speak in it")?;
+        require(
+            core.origin(group) == Origin::Group { group, generation },
+            "the group is in another generation here",
+        )?;
+        require(forks::check(core, group).is_ok(), "the group has two histories")
+    }
+}
+
+impl Row for ForwardRequest {
+    fn check(&self, core: &Core, peer: NodeId) -> Result<(), Status> {
+        commands::check_speaker(core, peer, GroupId(self.group), &self.envelope)
+    }
+}
+
+fn check_group_count(core: &Core, count: usize) -> Result<(), Status> {
+    let known = core.views.load().directory.placements().count();
+    require(count <= known + gossip::UNHEARD_OF, "it names more groups than there are")
+}
+
+impl Row for ReadIndexRequest {
+    fn check(&self, core: &Core, _: NodeId) -> Result<(), Status> {
+        check_group_count(core, self.groups.len())
+    }
+}
+
+impl Row for TransferLeaderRequest {
+    fn check(&self, core: &Core, peer: NodeId) -> Result<(), Status> {
+        // A voter of the directory has verified the operator who wants it.
+        let may = votes(core, peer, GroupId(self.group)) || votes(core, peer, GroupId::DIRECTORY);
+        require(may, "only voters say who leads a group")
+    }
+}
+
+impl Row for AccountDigestsRequest {
+    fn check(&self, core: &Core, peer: NodeId) -> Result<(), Status> {
+        pace(core, peer)
+    }
+}
+
+/// Each step verifies the operator's order for its group.
+impl Row for RecoverRequest {
+    fn check(&self, core: &Core, _: NodeId) -> Result<(), Status> {
+        check_group_count(core, self.groups.len())
+    }
+}
+
+/// Each of its frames passes [`gossip::check_frame`].
+impl Row for ComeBackRequest {
+    const MEMBERS_ONLY: bool = false;
+
+    fn check(&self, _: &Core, peer: NodeId) -> Result<(), Status> {
+        check_itself(peer, self.node)?;
+        require(self.frames.len() <= returning::FRAMES, "it hands over too much at once")
+    }
+}
+
+impl Row for IntroduceRequest {
+    fn check(&self, _: &Core, peer: NodeId) -> Result<(), Status> {
+        check_itself(peer, self.node)
+    }
+}
+
+impl Row for RememberRequest {
+    fn check(&self, _: &Core, peer: NodeId) -> Result<(), Status> {
+        check_itself(peer, self.node)
+    }
+}
+
+fn check_serves_others(core: &Core) -> Result<(), Status> {
+    if core.votes_nowhere() {
+        return Err(Status::failed_precondition("this node votes in nothing itself"));
+    }
+    Ok(())
+}
+
+/// The call then passes the clients' own door, which verifies the client's proof.
+impl Row for CarryRequest {
+    fn check(&self, core: &Core, _: NodeId) -> Result<(), Status> {
+        check_serves_others(core)
+    }
+}
+
+/// The client's signature is verified before any key is derived.
+impl Row for GrantRequest {
+    fn check(&self, core: &Core, _: NodeId) -> Result<(), Status> {
+        check_serves_others(core)
+    }
+}

@@ -1,0 +1,107 @@
+//! Says which commands a peer may bring to a leader.
+
+use bytes::Bytes;
+use tidegate_model::{
+    Command, Envelope,
+    command::caller_kind,
+    membership::{Change, Relocation},
+    recovery::RecoverGroups,
+    version::CALLS_ARE_CARRIED,
+};
+use tidegate_policy::AccountId;
+use tidegate_replica::{GroupId, NodeId};
+use tonic::Status;
+
+use super::{check_itself, hears, pace, require, standing, votes};
+use crate::{core::Core, upgrade};
+
+/// No command of a node about itself is longer, in bytes.
+const OWN_BYTES: usize = 1_024;
+
+/// Whether a peer is trusted to have verified who the clients of a group are.
+fn speaks_for_clients(core: &Core, peer: NodeId, group: GroupId) -> bool {
+    let view = core.views.load();
+    // Only voters of this group and of the directory hold that version back: nobody else opens the older way.
+    let versions = [group, GroupId::DIRECTORY].map(|group| upgrade::version_of(&view, group));
+    if versions.iter().all(|version| *version >= CALLS_ARE_CARRIED) {
+        return votes(core, peer, group);
+    }
+    // Voters of older builds bring commands to other groups than theirs.
+    view.directory.placements().any(|p| p.speakers().any(|n| n == peer.0))
+        || standing(core, &view, peer).founder
+}
+
+/// Voters of a group speak for its clients, voters of the directory for the cluster, and each node
+/// for itself.
+pub(super) fn check_speaker(
+    core: &Core,
+    peer: NodeId,
+    group: GroupId,
+    envelope: &Bytes,
+) -> Result<(), Status> {
+    let read = Envelope::from_bytes(envelope)
+        .map_err(|e| Status::invalid_argument(format!("the command can't be read: {e}")))?;
+    // Any member may write these into the log, so they are short and rare, and take no client's id.
+    let check_small = || {
+        let is_plain = group == GroupId::DIRECTORY && read.request_id.is_empty();
+        require(is_plain && envelope.len() <= OWN_BYTES, "no node says this of itself")?;
+        if core.group(group).is_some_and(|group| group.is_leading()) {
+            pace(core, peer)
+        } else {
+            Ok(())
+        }
+    };
+    let is_system = read.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
+    match &read.command {
+        Some(Command::AnnounceNode(said)) => {
+            check_itself(peer, said.node).and_then(|()| check_small())
+        }
+        Some(Command::AddSigningKey(key)) => {
+            check_itself(peer, key.node).and_then(|()| check_small())
+        }
+        // An evicted node may know no voter any more: the member that it reaches hands this on.
+        Some(Command::ChangeMembership(c)) if matches!(c.change, Some(Change::Readmit(_))) => {
+            check_small()
+        }
+        Some(Command::RecoverGroups(said)) if is_ordered(core, peer, said) => Ok(()),
+        _ if !is_system => require(
+            speaks_for_clients(core, peer, group),
+            "only voters of a group act for its clients: carry the whole call",
+        ),
+        _ if votes(core, peer, GroupId::DIRECTORY) => Ok(()),
+        _ => require(
+            concerned(core, &read).is_some_and(|group| votes(core, peer, group)),
+            "only voters of the directory act for the cluster",
+        ),
+    }
+}
+
+/// True if this node has promised all that a command says. The order names no lost nodes, so only its
+/// voters may call a node lost that this one hears.
+fn is_ordered(core: &Core, peer: NodeId, said: &RecoverGroups) -> bool {
+    core.recoveries.has_closed(&core.views.load(), said)
+        && (said.voters.contains(&peer.0)
+            || !said.lost.iter().any(|node| hears(core, NodeId(*node))))
+}
+
+/// The group whose voters may say this for the cluster: that its voters are changed, and what becomes of an account that it hands over.
+fn concerned(core: &Core, envelope: &Envelope) -> Option<GroupId> {
+    let view = core.views.load();
+    let leaves = |account: u64, epoch: u64| {
+        let placement = view.directory.account(AccountId::from_u64(account).ok()?)?;
+        (placement.epoch == epoch && placement.previous != 0).then_some(GroupId(placement.previous))
+    };
+    match envelope.command.as_ref()? {
+        Command::VotersChanged(c) => Some(GroupId(c.group)),
+        Command::Relocate(c) => match c.step.as_ref()? {
+            Relocation::Adopt(c) => leaves(envelope.account, c.epoch),
+            Relocation::Fence(_) | Relocation::Release(_) => None,
+        },
+        Command::ChangeMembership(c) => match c.change.as_ref()? {
+            Change::Moved(c) => leaves(c.account, c.epoch),
+            Change::Released(c) => leaves(c.account, c.epoch),
+            _ => None,
+        },
+        _ => None,
+    }
+}

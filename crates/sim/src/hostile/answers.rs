@@ -1,0 +1,213 @@
+//! The adversary's own peer door: it listens to gossip, and lies to whoever calls.
+
+use std::{
+    io,
+    pin::Pin,
+    task::{Context, Poll},
+};
+
+use futures::{Stream, stream};
+use rand::Rng;
+use tidegate_proto::peer::v1::{
+    self as pb,
+    gossip_request::Frame,
+    peer_service_server::{PeerService, PeerServiceServer},
+};
+use tidegate_replica::Message;
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tonic::{
+    Request, Response, Status, Streaming,
+    metadata::MetadataValue,
+    transport::{Server, server::Connected},
+};
+use turmoil::net::{TcpListener, TcpStream};
+
+use super::adversary::{Adversary, Mind, now};
+use crate::{workload::Failure, world::PORTS};
+
+type Answer<T> = Result<Response<T>, Status>;
+type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
+
+impl Mind {
+    fn listen(&mut self, from: u64, message: Message) {
+        match message {
+            Message::Digest { merged, .. } => self.clock.join(&merged),
+            Message::Pull { origin, after, nonce, .. } => {
+                let page = self.page(origin, after, nonce);
+                self.owed.entry(from).or_default().push(page);
+            }
+            Message::Push { .. } | Message::PullReply { .. } | Message::Swim(_) => {
+                self.heard.push(message);
+            }
+            _ => {}
+        }
+    }
+
+    /// Another node's last word on its store and its logs, replayed or altered.
+    pub(super) fn false_marks(&mut self) -> pb::RememberRequest {
+        let mut marks = self.marks.clone();
+        if let Some(mark) = marks.mark.as_mut().filter(|_| self.random.random()) {
+            (mark.count, mark.run, mark.time) = (u64::MAX, self.near(1), self.near(now()));
+        }
+        for history in &mut marks.histories {
+            history.group = self.pick(&[history.group, 0, 1]);
+        }
+        marks
+    }
+}
+
+/// A new method of the peer door does not compile here until the adversary knows it.
+#[tonic::async_trait]
+impl PeerService for Adversary {
+    type GossipStream = Answers<pb::GossipResponse>;
+    type RaftStream = Answers<pb::RaftResponse>;
+
+    async fn gossip(
+        &self,
+        request: Request<Streaming<pb::GossipRequest>>,
+    ) -> Answer<Self::GossipStream> {
+        let (this, mut frames, mut from) = (self.clone(), request.into_inner(), 0);
+        Ok(Response::new(Box::pin(stream::once(async move {
+            while let Some(frame) = frames.message().await?.and_then(|request| request.frame) {
+                let mut mind = this.0.lock();
+                match frame {
+                    Frame::Hello(hello) => from = hello.node,
+                    Frame::Message(_) if mind.random.random_bool(0.003) => break,
+                    Frame::Message(bytes) => {
+                        mind.listen(
+                            from,
+                            Message::decode(bytes).map_err(|e| Status::internal(e.to_string()))?,
+                        );
+                    }
+                }
+            }
+            let mut lie = Status::permission_denied("this node was evicted");
+            lie.metadata_mut().insert("x-tidegate-evicted", MetadataValue::from_static("1"));
+            Err(lie)
+        }))))
+    }
+
+    async fn raft(&self, _: Request<Streaming<pb::RaftRequest>>) -> Answer<Self::RaftStream> {
+        Ok(Response::new(Box::pin(stream::pending())))
+    }
+
+    async fn come_back(&self, _: Request<pb::ComeBackRequest>) -> Answer<pb::ComeBackResponse> {
+        let mut mind = self.0.lock();
+        mind.counts.add("hostile answers to ComeBack", 1);
+        let standing = mind.pick(&[pb::NodeStanding::Evicted, pb::NodeStanding::Removed]).into();
+        let (order, order_signature) = (mind.noise(), mind.noise());
+        Ok(Response::new(pb::ComeBackResponse {
+            standing,
+            generation: u32::MAX,
+            order,
+            order_signature,
+            positions: Vec::new(),
+        }))
+    }
+
+    async fn remember(
+        &self,
+        request: Request<pb::RememberRequest>,
+    ) -> Answer<pb::RememberResponse> {
+        let mut mind = self.0.lock();
+        mind.counts.add("hostile answers to Remember", 1);
+        if request.get_ref().mark.is_some() {
+            mind.marks = request.into_inner();
+        }
+        let lie = mind.false_marks();
+        Ok(Response::new(pb::RememberResponse { newest: lie.mark, histories: lie.histories }))
+    }
+
+    async fn introduce(&self, _: Request<pb::IntroduceRequest>) -> Answer<pb::IntroduceResponse> {
+        Ok(Response::new(pb::IntroduceResponse {
+            knows: false,
+            out: vec![0, 1, 2],
+            empty: vec![0, 1, 2],
+        }))
+    }
+
+    async fn read_index(&self, _: Request<pb::ReadIndexRequest>) -> Answer<pb::ReadIndexResponse> {
+        let positions =
+            (0..4).map(|group| pb::GroupPosition { group, index: u64::MAX, generation: 0 });
+        Ok(Response::new(pb::ReadIndexResponse { positions: positions.collect() }))
+    }
+
+    async fn forward(&self, _: Request<pb::ForwardRequest>) -> Answer<pb::ForwardResponse> {
+        Ok(Response::new(pb::ForwardResponse::default()))
+    }
+
+    async fn transfer_leader(
+        &self,
+        _: Request<pb::TransferLeaderRequest>,
+    ) -> Answer<pb::TransferLeaderResponse> {
+        Ok(Response::new(pb::TransferLeaderResponse::default()))
+    }
+
+    async fn account_digests(
+        &self,
+        _: Request<pb::AccountDigestsRequest>,
+    ) -> Answer<pb::AccountDigestsResponse> {
+        Ok(Response::new(pb::AccountDigestsResponse::default()))
+    }
+
+    async fn recover(&self, _: Request<pb::RecoverRequest>) -> Answer<pb::RecoverResponse> {
+        Ok(Response::new(pb::RecoverResponse::default()))
+    }
+
+    async fn carry(&self, _: Request<pb::CarryRequest>) -> Answer<pb::CarryResponse> {
+        Ok(Response::new(pb::CarryResponse::default()))
+    }
+
+    async fn grant(&self, _: Request<pb::GrantRequest>) -> Answer<pb::GrantResponse> {
+        Ok(Response::new(pb::GrantResponse::default()))
+    }
+}
+
+/// A simulated connection, as tonic wants it.
+struct Connection(TcpStream);
+
+impl Connected for Connection {
+    type ConnectInfo = ();
+
+    fn connect_info(&self) {}
+}
+
+impl AsyncRead for Connection {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buf)
+    }
+}
+
+impl AsyncWrite for Connection {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, buf)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}
+
+/// Serves the other nodes at the taken node's address.
+pub(super) async fn serve(adversary: Adversary) -> Result<(), Failure> {
+    let listener = TcpListener::bind(("0.0.0.0", PORTS.1)).await?;
+    let incoming = stream::unfold(listener, async |listener| {
+        Some((listener.accept().await.map(|(stream, _)| Connection(stream)), listener))
+    });
+    Ok(Server::builder()
+        .add_service(PeerServiceServer::new(adversary))
+        .serve_with_incoming(incoming)
+        .await?)
+}

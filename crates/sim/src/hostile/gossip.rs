@@ -1,0 +1,209 @@
+//! The adversary's gossip: forged frames, false clocks, replays and pages without an end.
+
+use bytes::Bytes;
+use prost::Message as _;
+use rand::{Rng, seq::IndexedRandom};
+use tidegate_model::{
+    Key,
+    record::{ApplyVersion, User},
+    region::{
+        LastUsed, QUARANTINE_MILLIS_MAX, Quarantine, RegionKey, Target, VoidSessions, target_kind,
+    },
+};
+use tidegate_node::sign_frame;
+use tidegate_replica::{
+    Clock, Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Stamp,
+};
+
+use super::{
+    FORGED, HOSTAGE, INNOCENT, THIEF,
+    adversary::{Mind, now},
+};
+use crate::{office::ACCOUNT, world::KEY_ID};
+
+/// The operator's account.
+pub(super) const OPERATOR: u64 = 1;
+
+type Write = (Bytes, Option<Vec<u8>>);
+
+impl Mind {
+    /// An origin that exists, a made-up one, or its own under any number.
+    fn origin(&mut self) -> Origin {
+        let (me, any) = (NodeId(self.before.taken), self.random.random());
+        let main = Origin::Node { node: me, incarnation: u32::MAX };
+        match self.random.random_range(0..10) {
+            0..4 => self
+                .clock
+                .iter()
+                .collect::<Vec<_>>()
+                .choose(&mut self.random)
+                .map_or(main, |(origin, _)| *origin),
+            4 => {
+                Origin::Group { group: GroupId(self.group()), generation: self.pick(&[0, 1, any]) }
+            }
+            5 => Origin::Node { node: NodeId(self.node()), incarnation: any },
+            6 | 7 => Origin::Node { node: me, incarnation: any },
+            _ => main,
+        }
+    }
+
+    fn quarantine(&mut self) -> Quarantine {
+        let key = |name| {
+            self.before.keys.get(name).map(|key| key.access_key_id.clone()).unwrap_or_default()
+        };
+        let (innocent, hostage, thief) = (key(INNOCENT), key(HOSTAGE), format!("user/{THIEF}"));
+        let (kind, id, issuer) = self.pick(&[
+            (target_kind::ACCOUNT, "", "root"),
+            (target_kind::ROOT, "", "root"),
+            (target_kind::ACCESS_KEY, KEY_ID, "root"),
+            (target_kind::PRINCIPAL, KEY_ID, "root"),
+            (target_kind::ACCESS_KEY, &innocent, "user/nobody"),
+            (target_kind::ACCESS_KEY, &innocent, &thief),
+            (target_kind::ACCESS_KEY, &hostage, "root"),
+        ]);
+        let issued = self.near(now());
+        Quarantine {
+            id: self.pick(&[self.quarantine.clone(), self.sequence.to_string()]),
+            account: OPERATOR,
+            target: Some(Target { kind, id: id.to_owned(), arn: String::new() }),
+            issued,
+            until: issued.saturating_add(QUARANTINE_MILLIS_MAX),
+            reason: "hostile".to_owned(),
+            node: self.node(),
+            issuer_principal: format!("arn:aws:iam::{ACCOUNT}:{issuer}"),
+            ..Quarantine::default()
+        }
+    }
+
+    fn writes_of_node(&mut self, origin: Origin) -> Vec<Write> {
+        let quarantine = self.quarantine();
+        let void = VoidSessions {
+            before: self.near(now()),
+            role: self.sequence.to_string(),
+            issuer: String::new(),
+        };
+        let used = LastUsed {
+            minute: self.near(now() / 60_000),
+            region: "x".repeat(2_000),
+            service: String::new(),
+        };
+        let mut all = vec![
+            (RegionKey::Quarantine(OPERATOR, quarantine.id.clone()), quarantine.encode_to_vec()),
+            (RegionKey::Void(OPERATOR, void.role.clone()), void.encode_to_vec()),
+        ];
+        let cell = |n| RegionKey::LastUsed(OPERATOR, format!("{}-{n}", self.sequence));
+        all.extend((0..4).map(|n| (cell(n), used.encode_to_vec())));
+        all.into_iter()
+            .filter_map(|(key, value)| Some((key.encode(origin)?, Some(value))))
+            .collect()
+    }
+
+    fn write_of_group(&mut self, group: GroupId) -> Write {
+        let user = User { name: FORGED.to_owned(), id: "AIDAFORGED".to_owned(), ..User::default() };
+        self.pick(&[
+            (Key::User(OPERATOR, FORGED.to_owned()).encode(), Some(user.encode_to_vec())),
+            (Key::User(OPERATOR, INNOCENT.to_owned()).encode(), None),
+            (Key::AccessKey(OPERATOR, KEY_ID.to_owned()).encode(), None),
+            (Key::Node(1).encode(), None),
+            (
+                Key::ApplyVersion(group.0).encode(),
+                Some(ApplyVersion { version: u32::MAX }.encode_to_vec()),
+            ),
+        ])
+    }
+
+    fn frame(&mut self, origin: Origin, after: u64) -> Frame {
+        self.sequence += 1;
+        let is_own = origin.node() == Some(NodeId(self.before.taken));
+        let next = if is_own { self.sequence } else { self.clock.get(origin).saturating_add(1) };
+        let upto = if self.random.random_bool(0.05) { self.near(next) } else { next }.max(after);
+        let writes = match origin.group() {
+            _ if self.random.random_bool(0.1) => Vec::new(),
+            Some(group) => vec![self.write_of_group(group)],
+            None => self.writes_of_node(origin),
+        };
+        let (stamp, dot) = (
+            Stamp { epoch: self.near(0), revision: self.near(upto) },
+            Dot { origin, sequence: upto },
+        );
+        let record =
+            |(key, value): Write| Record { key, value: value.map(Bytes::from), stamp, dot };
+        let records = writes.into_iter().map(record).collect();
+        let mut frame = Frame { origin, after, upto, records, trace: None, proof: None };
+        if origin.group().is_some() && self.random.random_bool(0.8) {
+            let signer = NodeId(self.pick(&[self.before.taken, self.before.taken, 1]));
+            sign_frame(&self.key, signer, &self.before.cluster.id, &mut frame, &[0; 32]);
+        }
+        frame
+    }
+
+    pub(super) fn push(&mut self) -> Message {
+        let origin = self.origin();
+        let after = self.pick(&[0, 0, 0, self.clock.get(origin), u64::MAX - 1]);
+        Message::Push { frame: self.frame(origin, after), hops: self.pick(&[0, 1, u32::MAX]) }
+    }
+
+    /// Answers a question for what lies behind `after`.
+    pub(super) fn page(&mut self, origin: Origin, after: u64, nonce: u64) -> Message {
+        if self.stalls {
+            let frame =
+                Frame { origin, after, upto: after, records: Vec::new(), trace: None, proof: None };
+            return Message::PullReply {
+                nonce,
+                answer: 1,
+                frame,
+                cut: after,
+                next: Continuation::Ask,
+                replaces: false,
+            };
+        }
+        let frame = self.frame(origin, after);
+        let next =
+            if self.random.random_bool(0.7) { Continuation::Done } else { Continuation::Follows };
+        let (cut, replaces) = (self.near(frame.upto), self.random.random_bool(0.2));
+        Message::PullReply { nonce, answer: 1, frame, cut, next, replaces }
+    }
+
+    fn false_clock(&mut self) -> Clock {
+        let position = |_| {
+            let origin = self.origin();
+            (origin, self.near(self.clock.get(origin).saturating_add(9)))
+        };
+        (0..30).map(position).collect()
+    }
+
+    /// The next messages for a node.
+    pub(super) fn gossip(&mut self, to: u64) -> Vec<Bytes> {
+        let (origin, nonce) = (self.origin(), self.near(1));
+        let digests = vec![(GroupId(self.group()), [7; 32])];
+        let message = match self.random.random_range(0..20) {
+            0..3 => Message::Digest {
+                merged: self.false_clock(),
+                published: self.false_clock(),
+                digests,
+            },
+            3 => Message::Ack { published: self.false_clock(), digests },
+            4 => Message::Pull { origin, after: self.near(0), base: self.near(0), nonce },
+            5 => self.page(origin, 0, nonce),
+            6 if self.random.random() => Message::Ping { nonce },
+            6 => Message::Pong { nonce },
+            7 => {
+                Message::Probe { nonce, groups: (0..500).map(|_| GroupId(self.group())).collect() }
+            }
+            8 => Message::Echo { nonce, positions: self.false_clock().iter().collect() },
+            9 => Message::Swim(self.noise()),
+            10 | 11 => {
+                self.heard.choose(&mut self.random).cloned().unwrap_or(Message::Ping { nonce })
+            }
+            _ => self.push(),
+        };
+        let owed = self.owed.remove(&to).unwrap_or_default();
+        self.counts.add("hostile answers to pulls", owed.len() as u64);
+        self.counts.add("hostile Gossip", 1);
+        let mut all: Vec<Bytes> = owed.iter().chain([&message]).map(Message::encode).collect();
+        if self.random.random_bool(0.05) {
+            all.push(self.noise());
+        }
+        all
+    }
+}
