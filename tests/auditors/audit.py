@@ -4,6 +4,7 @@ Usage: audit.py PROGRAM TOOLS; `run` installs the tools. The checks that fail in
 be exactly those that are listed here.
 """
 
+import base64
 import csv
 import json
 import os
@@ -18,17 +19,14 @@ from aws_clients import Cluster, allow, one_time_code
 AWS = "arn:aws:iam::aws:policy/"
 PASSWORD = "correct horse 9 Battery!"
 
-# These checks fail in the clean account too. Tidegate serves no hardware MFA devices. Prowler
-# wants a role with SecurityAudit, and then reports that the role has never used Bedrock.
-UNMET = {
-    "prowler": {"iam_user_hardware_mfa_enabled", "iam_role_access_not_stale_to_bedrock"},
-    "scout": {"iam-root-account-no-hardware-mfa"},
-}
-# A node records the use of a key within a minute, so these checks may go either way.
-TIMED = {"iam_avoid_root_usage", "iam-root-account-used-recently"}
+# A node records a use within a minute.
+RECORDED_SECONDS_MAX = 90
+
+CLEAN = {"prowler": set(), "scout": set()}
 # These checks find the faults of `plant`.
 PLANTED = {
     "prowler": {
+        "iam_avoid_root_usage",
         "iam_aws_attached_policy_no_administrative_privileges",
         "iam_check_saml_providers_sts",
         "iam_customer_attached_policy_no_administrative_privileges",
@@ -87,11 +85,43 @@ def trust(principal: dict, **rest) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": [statement]})
 
 
-def enable_device(iam, user: str) -> None:
-    device = iam.create_virtual_mfa_device(VirtualMFADeviceName=user)["VirtualMFADevice"]
-    step, seed = int(time.time()) // 30, device["Base32StringSeed"]
+def tidegate(profile: pathlib.Path, *words, stdin: bytes = b"") -> None:
+    command = [sys.argv[1], "--profile", profile, *words]
+    done = subprocess.run(command, input=stdin, capture_output=True)
+    assert done.returncode == 0, done
+
+
+def wait_until(is_recorded) -> None:
+    deadline = time.monotonic() + RECORDED_SECONDS_MAX
+    while not is_recorded():
+        assert time.monotonic() < deadline, "no node recorded the use"
+        time.sleep(1)
+
+
+def enable_token(iam, profile: pathlib.Path, user: str, serial: str) -> None:
+    seed = base64.b32encode(os.urandom(20))
+    tidegate(profile, "hardware-token", "import", serial, "-", "--wait=all", stdin=seed)
+    step = int(time.time()) // 30
     codes = {f"AuthenticationCode{n + 1}": one_time_code(seed, step + n) for n in range(2)}
-    iam.enable_mfa_device(UserName=user, SerialNumber=device["SerialNumber"], **codes)
+    iam.enable_mfa_device(UserName=user, SerialNumber=serial, **codes)
+
+
+def use_bedrock(iam, profile: pathlib.Path, role: str) -> None:
+    """Asks for the decision that Bedrock would need to serve a call of the role."""
+    arn = iam.get_role(RoleName=role)["Role"]["Arn"]
+    tidegate(profile, "authorize", "bedrock:ListCustomModels", "--principal", arn)
+
+    def is_recorded() -> bool:
+        job = iam.generate_service_last_accessed_details(Arn=arn)["JobId"]
+        report = iam.get_service_last_accessed_details(JobId=job, MaxItems=1000)
+        used = (row for row in report["ServicesLastAccessed"] if "LastAuthenticated" in row)
+        return any(row["ServiceNamespace"] == "bedrock" for row in used)
+
+    wait_until(is_recorded)
+
+
+def root_key(iam) -> dict:
+    return {"AccessKeyId": iam.list_access_keys()["AccessKeyMetadata"][0]["AccessKeyId"]}
 
 
 def add_auditor(iam) -> dict:
@@ -103,7 +133,7 @@ def add_auditor(iam) -> dict:
     return iam.create_access_key(UserName="auditor")["AccessKey"]
 
 
-def harden(iam) -> None:
+def harden(iam, profile: pathlib.Path) -> None:
     """Follows the CIS benchmark. The last step deletes the root user's key."""
     root = iam.get_user()["User"]["Arn"]
     kinds = ("Symbols", "Numbers", "UppercaseCharacters", "LowercaseCharacters")
@@ -124,13 +154,15 @@ def harden(iam) -> None:
     iam.add_user_to_group(GroupName="auditors", UserName="ada")
     iam.create_login_profile(UserName="ada", Password=PASSWORD)
     # The root user has the account's name.
-    for user in ("ada", "auditor", "clean"):
-        enable_device(iam, user)
-    iam.delete_access_key(AccessKeyId=iam.list_access_keys()["AccessKeyMetadata"][0]["AccessKeyId"])
+    for number, user in enumerate(("ada", "auditor", "clean")):
+        enable_token(iam, profile, user, f"GAHT{number:08}")
+    # Prowler wants a role with SecurityAudit, and reports its Bedrock permissions if unused.
+    use_bedrock(iam, profile, "SecurityAudit")
+    iam.delete_access_key(**root_key(iam))
 
 
-def plant(iam) -> None:
-    """Plants faults. The root user also keeps its key and gets no MFA device."""
+def plant(iam, _profile: pathlib.Path) -> None:
+    """Plants faults. The root user also keeps and uses its key, and gets no MFA device."""
     iam.update_account_password_policy(MinimumPasswordLength=6)
     iam.create_user(UserName="eve")
     iam.create_login_profile(UserName="eve", Password=PASSWORD)
@@ -142,6 +174,8 @@ def plant(iam) -> None:
     iam.create_role(RoleName="open", AssumeRolePolicyDocument=trust({"AWS": "*"}))
     everything = iam.create_policy(PolicyName="all", PolicyDocument=allow("*"))["Policy"]["Arn"]
     iam.attach_role_policy(RoleName="open", PolicyArn=everything)
+    key = root_key(iam)
+    wait_until(lambda: "LastUsedDate" in iam.get_access_key_last_used(**key)["AccessKeyLastUsed"])
 
 
 def environment(cluster: Cluster, key: dict, home: pathlib.Path) -> dict:
@@ -193,16 +227,16 @@ def audit(folder: pathlib.Path, name: str, prepare, expected: dict) -> bool:
     home.mkdir()
     profile = home / "profile.toml"
     create = ["account", "create", name, f"{name}@example.com", "--save-profile", profile]
-    subprocess.check_output([sys.argv[1], "--profile", folder / "data/profile.toml", *create])
+    tidegate(folder / "data/profile.toml", *create, "--wait=all")
     cluster = Cluster(profile)
     iam = cluster.client("iam", path="/read-your-writes")
     env = environment(cluster, add_auditor(iam), home)
-    prepare(iam)
+    prepare(iam, profile)
     holds = True
     for tool in (scout, prowler):
         judged, failed = tool(env)
         print(f"{tool.__name__}, {name} account: {len(failed)} of {len(judged)} checks fail")
-        for check in sorted((failed ^ expected[tool.__name__]) - TIMED):
+        for check in sorted(failed ^ expected[tool.__name__]):
             print(f"  {check} should {'pass' if check in failed else 'fail'}")
             holds = False
     return holds
@@ -215,7 +249,7 @@ def main() -> None:
         cluster = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
         try:
             assert cluster.stdout.readline() == b"ready\n", "the cluster did not start"
-            held = [audit(folder, "clean", harden, UNMET), audit(folder, "faulty", plant, PLANTED)]
+            held = [audit(folder, "clean", harden, CLEAN), audit(folder, "faulty", plant, PLANTED)]
         finally:
             cluster.terminate()
             cluster.wait(60)

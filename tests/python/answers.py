@@ -14,6 +14,7 @@ import urllib.request
 
 import botocore.exceptions
 from answers_limits import more_rows, presigned, raised_quotas
+from answers_tokens import hardware_tokens
 from aws_clients import READS, TRUST, Cluster
 from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
@@ -223,6 +224,7 @@ def main() -> None:
             wrong += members(iam, of) + forms_of_sts(cluster, of)
             presigned(cluster, sts)
             raised_quotas(sys.argv[1], folder)
+            hardware_tokens(sys.argv[1], f"{folder}/profile.toml")
         finally:
             process.terminate()
             process.wait(60)

@@ -302,6 +302,8 @@ def only_grpc(w: World) -> dict:
         "AccountService/ListQuotas": lambda: {"account_id": w.account},
         "AccountService/SetQuota": lambda: {"account_id": w.account, "name": "RolesPerAccount", "value": 2000},
         "AccountService/DeleteAccount": lambda: {"account_id": w.account_of_member()},
+        "IamService/ImportHardwareToken": lambda: {"serial_number": "Gaht00000001", "base32_seed": "A" * 32},
+        "IamService/DeleteHardwareToken": lambda: w.hardware_token("Gaht00000002"),
         "DecisionService/Authorize": lambda: question,
         "DecisionService/BatchAuthorize": lambda: {"questions": [question["question"]]},
         "DecisionService/AuthorizeStream": lambda: question,

@@ -170,6 +170,10 @@ class World:
         self.root.do("iam EnableMFADevice", **named, **device.codes())
         return named, device
 
+    def hardware_token(self, serial: str) -> dict:
+        self.root.do("IamService/ImportHardwareToken", serial_number=serial, base32_seed="A" * 32)
+        return {"serial_number": serial}
+
     def linked_role(self) -> str:
         """A service-linked role."""
         made = self.root.do("iam CreateServiceLinkedRole", AWSServiceName=AUTOSCALING, CustomSuffix=numbered("Blue"))

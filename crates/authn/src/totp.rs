@@ -15,6 +15,8 @@ use crate::Secret;
 pub const SEED_BYTES: usize = 40;
 /// Fewest bytes of a seed that is read: RFC 4226 wants 128 bits.
 const SEED_BYTES_MIN: usize = 16;
+/// Most bytes of an imported seed: one block of SHA-1. HMAC gains nothing from a longer key.
+const SEED_BYTES_MAX: usize = 64;
 /// Digits of a code.
 const DIGITS: usize = 6;
 
@@ -44,6 +46,15 @@ impl Seed {
         }
         let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, &bytes);
         Ok(Self { bytes, key })
+    }
+
+    /// Reads a vendor's seed, ignoring case, white space and padding. Returns `None` unless the
+    /// text is Base32 of 128 to 512 bits.
+    pub fn from_base32(text: &Secret) -> Option<Self> {
+        let mut letters = Zeroizing::new(text.expose().to_ascii_uppercase());
+        letters.retain(|c| !c.is_ascii_whitespace() && c != '=');
+        let seed = Self::new(BASE32_NOPAD.decode(letters.as_bytes()).ok()?).ok()?;
+        (seed.bytes.len() <= SEED_BYTES_MAX).then_some(seed)
     }
 
     /// The bytes. Only for sealing.

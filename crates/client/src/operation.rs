@@ -122,6 +122,8 @@ operations! {
     change "tidegate.iam.v1.IamService" iam UpdateAccessKey UpdateAccessKeyRequest UpdateAccessKeyResponse;
     change "tidegate.iam.v1.IamService" iam DeleteAccessKey DeleteAccessKeyRequest DeleteAccessKeyResponse;
     read "tidegate.iam.v1.IamService" iam ListAccessKeys ListAccessKeysRequest ListAccessKeysResponse;
+    change "tidegate.iam.v1.IamService" iam ImportHardwareToken ImportHardwareTokenRequest ImportHardwareTokenResponse;
+    change "tidegate.iam.v1.IamService" iam DeleteHardwareToken DeleteHardwareTokenRequest DeleteHardwareTokenResponse;
     read "tidegate.sts.v1.StsService" sts AssumeRole AssumeRoleRequest AssumeRoleResponse;
     plain "tidegate.sts.v1.StsService" sts GetCallerIdentity GetCallerIdentityRequest GetCallerIdentityResponse;
     read "tidegate.decision.v1.DecisionService" decision Authorize AuthorizeRequest AuthorizeResponse;

@@ -1,4 +1,4 @@
-//! Virtual MFA devices and own passwords: what is recorded of a device, the commands, and which time steps are good when.
+//! MFA devices and own passwords: what is recorded of a device, the commands, and which time steps are good when.
 //!
 //! Whoever serves a call finds the step that a code belongs to, since it alone can open seeds. Whether that step may be used is decided
 //! where the account's writes are ordered: it must be near the time of the entry, and behind every step that was used before. So a code is
@@ -21,11 +21,16 @@ const STEPS_OFF_MAX: u64 = 1;
 const RESYNC_STEPS_MAX: u64 = 20;
 /// Devices of one user, or of the root user.
 pub const MFA_DEVICES_PER_USER_MAX: usize = 8;
+/// The resource of a hardware token is named by this prefix and its serial number. The name of a
+/// virtual device has no colon after its path, so the two never collide.
+const HARDWARE_PREFIX: &str = "hardware:";
+/// Characters of a hardware token's serial number. AWS's calls refuse fewer than nine.
+const HARDWARE_SERIAL_CHARS: RangeInclusive<usize> = 9..=64;
 
-/// A virtual MFA device.
+/// A virtual MFA device or a hardware token.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct MfaDevice {
-    /// Its seed, sealed with a cluster key for its serial number.
+    /// Its seed, sealed with a cluster key for its ARN.
     #[prost(bytes = "vec", tag = "1")]
     pub sealed_seed: Vec<u8>,
     /// The name, in lower case, of the user who has it, empty for the root user; absent: nobody has it.
@@ -153,15 +158,38 @@ pub fn of_resource(resource: &Resource) -> Option<&MfaDevice> {
     }
 }
 
+fn is_hardware_serial(serial: &str) -> bool {
+    HARDWARE_SERIAL_CHARS.contains(&serial.len())
+        && serial.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'-')
+}
+
+/// Returns the resource name of a hardware token, or `None` if no token can have this serial.
+pub fn hardware_name(serial: &str) -> Option<String> {
+    is_hardware_serial(serial).then(|| format!("{HARDWARE_PREFIX}{serial}"))
+}
+
+/// Returns the serial number in a hardware token's resource name, or `None` for a virtual device.
+pub fn hardware_serial(name: &str) -> Option<&str> {
+    let (prefix, serial) = name.split_at_checked(HARDWARE_PREFIX.len())?;
+    // The account finds a resource by its name in any case.
+    (prefix.eq_ignore_ascii_case(HARDWARE_PREFIX) && is_hardware_serial(serial)).then_some(serial)
+}
+
 impl AccountState {
-    /// The serial number of a device: its ARN.
+    /// The serial number of a device: the number on a hardware token, or a virtual device's ARN.
     pub fn mfa_serial(&self, device: &Resource) -> String {
+        hardware_serial(&device.name).map_or_else(|| self.mfa_arn(device), str::to_owned)
+    }
+
+    /// The ARN of a device. Its seed is sealed for the ARN, which ties the seed to this account.
+    pub fn mfa_arn(&self, device: &Resource) -> String {
         ResourceKind::MfaDevice.arn(self, &device.path, &device.name)
     }
 
     /// The device with a serial number.
     pub fn mfa_device(&self, serial: &str) -> Option<(&Resource, &MfaDevice)> {
-        let (_, name) = serial.split_once(":mfa/")?;
+        let hardware = hardware_name(serial);
+        let name = hardware.as_deref().or_else(|| Some(serial.split_once(":mfa/")?.1))?;
         // Devices that older builds made have their path beside their name.
         let names = [name, name.rsplit('/').next().unwrap_or(name)];
         let known = names.iter().filter_map(|name| self.resource(ResourceKind::MfaDevice, name));

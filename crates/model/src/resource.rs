@@ -53,7 +53,7 @@ pub enum ResourceKind {
     CredentialReport = 58,
     /// A workload that is given a role's credentials.
     Instance = 65,
-    /// A virtual MFA device.
+    /// A virtual MFA device or a hardware token.
     MfaDevice = 40,
 }
 

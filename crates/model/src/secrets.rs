@@ -20,7 +20,7 @@ pub const SEALING_KEYS_MAX: usize = 8;
 pub mod secret_kind {
     /// An access key.
     pub const ACCESS_KEY: u32 = 1;
-    /// A virtual MFA device.
+    /// An MFA device.
     pub const MFA_DEVICE: u32 = 2;
     /// A key that an account signs tokens with.
     pub const OUTBOUND_KEY: u32 = 3;
@@ -79,7 +79,7 @@ impl AccountState {
             Some(SealedSecret {
                 kind: secret_kind::MFA_DEVICE,
                 id: &resource.name,
-                owner: self.mfa_serial(resource),
+                owner: self.mfa_arn(resource),
                 sealed: &of_resource(resource)?.sealed_seed,
             })
         });

@@ -1,4 +1,4 @@
-//! Virtual MFA devices and own passwords: the one order in which codes are used up.
+//! MFA devices and own passwords: the one order in which codes are used up.
 
 use crate::{
     AccountState, Key, Reply, Resolved, ResourceKind,

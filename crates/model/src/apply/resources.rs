@@ -10,7 +10,7 @@ use crate::{
         Answer, Step, held, judged_at, mfa::missing as mfa_missing,
         service_linked::check_unprotected,
     },
-    mfa::MfaDevice,
+    mfa::{MfaDevice, hardware_serial},
     record::Account,
     rejection::{Rejection, RejectionKind},
     resource::{
@@ -18,7 +18,7 @@ use crate::{
         entity_of_instance, holder, role_of_instance, trusts_service,
     },
     validate,
-    version::{FOUND_ENTITIES, PATHS_OF_DEVICES},
+    version::{FOUND_ENTITIES, HARDWARE_TOKENS, PATHS_OF_DEVICES},
 };
 
 /// Client ids of an OIDC provider.
@@ -46,7 +46,10 @@ pub(super) fn missing(account: &AccountState, kind: ResourceKind, name: &str) ->
             format!("The Server Certificate with name {name} cannot be found.")
         }
         ResourceKind::Instance => format!("The instance {name} cannot be found."),
-        ResourceKind::MfaDevice => return mfa_missing(name),
+        ResourceKind::MfaDevice => match hardware_serial(name) {
+            Some(serial) => format!("The hardware token {serial} cannot be found."),
+            None => return mfa_missing(name),
+        },
         ResourceKind::ServiceCredential => format!("No such credential {} exists", holder(name).1),
         ResourceKind::SigningCertificate => {
             format!("The Certificate with id {} cannot be found.", holder(name).1)
@@ -285,6 +288,12 @@ impl Step<'_> {
 
     /// Refuses the name of a device that can't be made. From [`PATHS_OF_DEVICES`] on the name begins with the path.
     fn check_device(&self, name: &str) -> Result<(), Rejection> {
+        if hardware_serial(name).is_some() {
+            if self.version < HARDWARE_TOKENS {
+                return Err(Rejection::invalid("Upgrade all voters to import hardware tokens."));
+            }
+            return Ok(());
+        }
         let kind = ResourceKind::MfaDevice;
         let (path, device) = match name.rsplit_once('/') {
             Some((path, device)) if self.version >= PATHS_OF_DEVICES => {

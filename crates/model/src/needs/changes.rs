@@ -7,6 +7,7 @@ use crate::{
         Attach, CreateAccessKey, Delete, PutBoundary, PutInline, UpdateAccessKey, UpdateRole,
     },
     federation,
+    mfa::hardware_serial,
     record::Tag,
     region::Quarantine,
     resource::{
@@ -253,7 +254,12 @@ fn lift(quarantine: &Quarantine) -> Need {
 
 fn change_resource(account: &AccountState, c: &ChangeResource) -> Option<Vec<Need>> {
     let (kind, change) = (ResourceKind::from_number(c.kind)?, c.change.as_ref()?);
-    let action = action_of(kind, change);
+    let is_token = kind == ResourceKind::MfaDevice && hardware_serial(&c.name).is_some();
+    let action = match change {
+        Change::Create(_) if is_token => "tidegate:ImportHardwareToken",
+        _ if is_token => "tidegate:DeleteHardwareToken",
+        _ => action_of(kind, change),
+    };
     if action.is_empty() {
         return None;
     }

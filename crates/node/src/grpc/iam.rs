@@ -4,6 +4,7 @@ mod accounts;
 mod attachments;
 mod calls;
 mod groups;
+mod hardware_tokens;
 mod inline;
 mod keys;
 mod policies;
@@ -132,4 +133,6 @@ methods! {
     update_access_key(pb::UpdateAccessKeyRequest) -> pb::UpdateAccessKeyResponse;
     delete_access_key(pb::DeleteAccessKeyRequest) -> pb::DeleteAccessKeyResponse;
     list_access_keys(pb::ListAccessKeysRequest) -> pb::ListAccessKeysResponse;
+    import_hardware_token(pb::ImportHardwareTokenRequest) -> pb::ImportHardwareTokenResponse;
+    delete_hardware_token(pb::DeleteHardwareTokenRequest) -> pb::DeleteHardwareTokenResponse;
 }

@@ -59,10 +59,10 @@ pub(crate) fn open(
     _may: May,
     core: &Core,
     account: AccountId,
-    serial: &str,
+    arn: &str,
     device: &MfaDevice,
 ) -> Result<Seed, ServiceError> {
-    let bytes = core.open_secret(account, serial, &device.sealed_seed)?;
+    let bytes = core.open_secret(account, arn, &device.sealed_seed)?;
     Seed::new(bytes).map_err(|e| internal(&e))
 }
 
@@ -109,7 +109,7 @@ pub(crate) async fn use_code(
     let may = may(core, caller, &Command::UseMfaCode(used.clone()))?;
     count(may, core, caller.account, serial)?;
     let now = core.platform.wall().0;
-    let seed = open(may, core, caller.account, serial, device)?;
+    let seed = open(may, core, caller.account, &account.mfa_arn(resource), device)?;
     // A code that is used up is no guess: it is refused likewise, but not counted.
     let unused = MfaDevice { last_step: 0, ..device.clone() };
     let step = seed.step_of(code, unused.good_steps(now)).ok_or_else(wrong)?;

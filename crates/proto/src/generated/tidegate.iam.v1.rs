@@ -1806,6 +1806,50 @@ pub struct ListAccessKeysResponse {
     #[prost(message, optional, tag = "3")]
     pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
 }
+/// Asks ImportHardwareToken.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct ImportHardwareTokenRequest {
+    /// The number on the token: 9 to 64 letters, digits or hyphens.
+    #[prost(string, tag = "1")]
+    pub serial_number: ::prost::alloc::string::String,
+    /// The vendor's seed in Base32: 128 to 512 bits. No call returns it.
+    #[prost(string, tag = "2")]
+    pub base32_seed: ::prost::alloc::string::String,
+    /// Names this request, so that a retry is one.
+    #[prost(string, tag = "3")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Only check; change nothing.
+    #[prost(bool, tag = "4")]
+    pub validate_only: bool,
+}
+/// Answers ImportHardwareToken.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ImportHardwareTokenResponse {
+    /// Token and revision.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Asks DeleteHardwareToken.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteHardwareTokenRequest {
+    /// The number on the token.
+    #[prost(string, tag = "1")]
+    pub serial_number: ::prost::alloc::string::String,
+    /// Names this request, so that a retry is one.
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Only check; change nothing.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+/// Answers DeleteHardwareToken.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteHardwareTokenResponse {
+    /// Token and revision.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
 /// Generated client implementations.
 pub mod account_service_client {
     #![allow(
@@ -4089,6 +4133,60 @@ pub mod iam_service_client {
                 .insert(GrpcMethod::new("tidegate.iam.v1.IamService", "ListAccessKeys"));
             self.inner.unary(req, path, codec).await
         }
+        /// Imports a hardware TOTP token. AWS's EnableMFADevice then gives it to a user.
+        pub async fn import_hardware_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ImportHardwareTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportHardwareTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.IamService/ImportHardwareToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.IamService", "ImportHardwareToken"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Deletes a hardware token that no user has.
+        pub async fn delete_hardware_token(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteHardwareTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteHardwareTokenResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.IamService/DeleteHardwareToken",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.IamService", "DeleteHardwareToken"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4544,6 +4642,22 @@ pub mod iam_service_server {
             request: tonic::Request<super::ListAccessKeysRequest>,
         ) -> std::result::Result<
             tonic::Response<super::ListAccessKeysResponse>,
+            tonic::Status,
+        >;
+        /// Imports a hardware TOTP token. AWS's EnableMFADevice then gives it to a user.
+        async fn import_hardware_token(
+            &self,
+            request: tonic::Request<super::ImportHardwareTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ImportHardwareTokenResponse>,
+            tonic::Status,
+        >;
+        /// Deletes a hardware token that no user has.
+        async fn delete_hardware_token(
+            &self,
+            request: tonic::Request<super::DeleteHardwareTokenRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteHardwareTokenResponse>,
             tonic::Status,
         >;
     }
@@ -7196,6 +7310,98 @@ pub mod iam_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListAccessKeysSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.IamService/ImportHardwareToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct ImportHardwareTokenSvc<T: IamService>(pub Arc<T>);
+                    impl<
+                        T: IamService,
+                    > tonic::server::UnaryService<super::ImportHardwareTokenRequest>
+                    for ImportHardwareTokenSvc<T> {
+                        type Response = super::ImportHardwareTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ImportHardwareTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as IamService>::import_hardware_token(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ImportHardwareTokenSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.IamService/DeleteHardwareToken" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteHardwareTokenSvc<T: IamService>(pub Arc<T>);
+                    impl<
+                        T: IamService,
+                    > tonic::server::UnaryService<super::DeleteHardwareTokenRequest>
+                    for DeleteHardwareTokenSvc<T> {
+                        type Response = super::DeleteHardwareTokenResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteHardwareTokenRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as IamService>::delete_hardware_token(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteHardwareTokenSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

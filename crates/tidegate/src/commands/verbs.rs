@@ -83,6 +83,7 @@ const VERSION: Field = f("version_id", "VERSION", Kind::Required, "The version, 
 const KEY: Field = f("access_key_id", "KEY_ID", Kind::Required, "Id of the access key");
 const OF_USER: Field =
     f("user_name", "user", Kind::Option, "Whose key it is; the caller's by default");
+const SERIAL: Field = f("serial_number", "SERIAL", Kind::Required, "The number on the token");
 const FROM: Field = f("link.from_region", "FROM", Kind::Required, "The region that sends");
 const TO: Field = f("link.to_region", "TO", Kind::Required, "The region that receives");
 
@@ -199,6 +200,8 @@ verbs! {
     "key" "set" "Makes a key Active or Inactive" Iam/UpdateAccessKey [KEY, f("status", "STATUS", Kind::Required, "Active or Inactive"), OF_USER] NONE;
     "key" "delete" "Deletes a key" Iam/DeleteAccessKey [KEY, OF_USER] NONE;
     "key" "list" "Lists keys" Iam/ListAccessKeys [SELF] ("access_keys", &["access_key_id", "user_name", "status", "create_date", "last_used"]);
+    "hardware-token" "import" "Imports a token, so that a user can enable it" Iam/ImportHardwareToken [SERIAL, f("base32_seed", "FILE", Kind::File, "File with its seed in Base32, - for standard input")] NONE;
+    "hardware-token" "delete" "Deletes a token that no user has" Iam/DeleteHardwareToken [SERIAL] NONE;
     "instance" "register" "Registers an instance; its secret is shown once" Instance/RegisterInstance [f("instance_profile_name", "profile-name", Kind::Option, "The instance profile whose role it has"), f("role_name", "role-name", Kind::Option, "Or else the role that it has"), f("region", "region", Kind::Option, "Its region; that of the called node by default")] NONE;
     "instance" "list" "Lists instances" Instance/ListInstances [] ("instances", &["instance_id", "region", "instance_profile_name", "role_name", "create_date"]);
     "instance" "end" "Ends an instance: its secret proves nothing any more" Instance/EndInstance [f("instance_id", "INSTANCE", Kind::Required, "i-…")] NONE;
@@ -240,6 +243,7 @@ const NOUNS: &[(&str, &str)] = &[
     ("role", "Roles, and sessions of them"),
     ("policy", "Managed policies and their versions; policies in files"),
     ("key", "Access keys"),
+    ("hardware-token", "Hardware TOTP tokens for MFA"),
     ("instance", "Instances, whose workloads are given a role's credentials"),
     ("cluster", "Nodes, groups and links of the cluster; for operators"),
 ];

@@ -1,11 +1,14 @@
-//! Virtual MFA devices, and the codes that they show.
+//! MFA devices, and the codes that they show.
 
 use core::ops::RangeInclusive;
 
 use tidegate_authn::{SEED_BYTES, Seed, qr_code_png};
 use tidegate_model::{
     AccountState, Command, Reply, ResourceKind,
-    mfa::{DeactivateMfaDevice, EnableMfaDevice, MfaDevice, ResyncMfaDevice},
+    mfa::{
+        DeactivateMfaDevice, EnableMfaDevice, MfaDevice, ResyncMfaDevice, hardware_name,
+        hardware_serial,
+    },
     resource::{Body, Change, ChangeResource, Resource},
     version::PATHS_OF_DEVICES,
 };
@@ -34,12 +37,13 @@ fn bad_code() -> Refusal {
     Refusal::new(Code::InvalidAuthenticationCode, "Authentication code for device is not valid.")
 }
 
-/// The name in a serial number of the caller's account.
+/// The name in the serial number of a virtual device of the caller's account.
 pub(super) fn name(call: &Call<'_>) -> Result<String, Refusal> {
     let serial = call.text("SerialNumber");
     let prefix = format!("arn:{}:iam::{}:mfa/", call.caller.state.partition(), call.caller.account);
     let name = serial.strip_prefix(&prefix).filter(|name| !name.is_empty());
-    let name = name.ok_or_else(|| missing(&serial))?;
+    let name =
+        name.filter(|name| hardware_serial(name).is_none()).ok_or_else(|| missing(&serial))?;
     let found = call.caller.state.mfa_device(&serial);
     Ok(found.map_or(name, |(resource, _)| resource.name.as_str()).to_owned())
 }
@@ -112,15 +116,16 @@ pub(super) async fn create(call: &Call<'_>) -> Outcome {
 /// `counted`: under what name the try is counted.
 fn step(
     call: &Call<'_>,
+    resource: &Resource,
     device: &MfaDevice,
     counted: &str,
     steps: RangeInclusive<u64>,
     command: &Command,
 ) -> Result<u64, Refusal> {
     let may = call.may(command)?;
-    let serial = call.text("SerialNumber");
+    let arn = call.caller.state.mfa_arn(resource);
     one_time::count(may, call.core, call.caller.account, counted)?;
-    let seed = one_time::open(may, call.core, call.caller.account, &serial, device)?;
+    let seed = one_time::open(may, call.core, call.caller.account, &arn, device)?;
     let (first, second) = (call.text("AuthenticationCode1"), call.text("AuthenticationCode2"));
     let step = seed.step_of_pair((&first, &second), steps).ok_or_else(bad_code)?;
     call.core.attempts.right(call.caller.account, counted);
@@ -157,7 +162,7 @@ pub(super) async fn enable(call: &Call<'_>) -> Outcome {
     let steps = MfaDevice { drift: 0, ..device.clone() }.good_steps(call.core.platform.wall().0);
     // Nor does one user's try count for another who enables the same device.
     let counted = format!("{} {}", call.text("SerialNumber"), user(call, account));
-    let step = step(call, &device, &counted, steps, &command(&resource, 0))?;
+    let step = step(call, &resource, &device, &counted, steps, &command(&resource, 0))?;
     call.just(command(&resource, step)).await
 }
 
@@ -174,14 +179,15 @@ pub(super) async fn resync(call: &Call<'_>) -> Outcome {
         return Err(missing(&serial));
     }
     let steps = device.resync_steps(call.core.platform.wall().0);
-    let step = step(call, &device, &serial, steps, &command(&resource, 0))?;
+    let step = step(call, &resource, &device, &serial, steps, &command(&resource, 0))?;
     call.just(command(&resource, step)).await
 }
 
 pub(super) async fn deactivate(call: &Call<'_>) -> Outcome {
     let view = call.core.views.load();
     let user = user(call, view.account(call.caller.account)?);
-    call.just(Command::DeactivateMfaDevice(DeactivateMfaDevice { name: name(call)?, user })).await
+    let name = hardware_name(&call.text("SerialNumber")).map_or_else(|| name(call), Ok)?;
+    call.just(Command::DeactivateMfaDevice(DeactivateMfaDevice { name, user })).await
 }
 
 pub(super) async fn delete(call: &Call<'_>) -> Outcome {
@@ -254,7 +260,8 @@ pub(super) async fn list_virtual(call: &Call<'_>) -> Outcome {
         Some(name) => account.user(name).map(|u| shapes::listed_user(&account, &u.value)),
         None => None,
     };
-    let devices = account.mfa_devices().filter(|(_, d)| wanted(d)).map(|(r, d)| {
+    let devices = account.mfa_devices().filter(|(r, _)| hardware_serial(&r.name).is_none());
+    let devices = devices.filter(|(_, d)| wanted(d)).map(|(r, d)| {
         let fields = Fields::new()
             .with("SerialNumber", account.mfa_serial(r))
             .with_some("User", holder(d))
