@@ -15,6 +15,7 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_model::Key;
+use tidegate_policy::AccountId;
 use tidegate_proto::peer::v1::{
     AccountDigest, AccountDigestsRequest, AccountDigestsResponse, OriginPosition,
 };
@@ -196,7 +197,14 @@ async fn compare(core: &Core, group: GroupId, with: NodeId) -> Result<BTreeSet<u
     }
     let theirs: BTreeMap<u64, Bytes> =
         theirs.accounts.into_iter().map(|a| (a.account, a.digest)).collect();
-    let all = ours.keys().chain(theirs.keys()).copied();
+    // A voter has no say about the accounts of other groups.
+    let view = core.views.load();
+    let lives_there = |number: &&u64| {
+        **number == 0
+            || AccountId::from_u64(**number)
+                .is_ok_and(|account| view.groups_of(account).contains(&group))
+    };
+    let all = ours.keys().chain(theirs.keys().filter(lives_there)).copied();
     let differs =
         |account: &u64| ours.get(account).map(|d| &d[..]) != theirs.get(account).map(|d| &d[..]);
     Ok(all.filter(differs).collect())
@@ -290,14 +298,14 @@ async fn look(core: &Core, group: GroupId, of: &mut Watched) -> Result<bool, Not
 /// Fences these accounts of a group and no others.
 fn fence(core: &Core, group: GroupId, with: NodeId, accounts: &BTreeSet<u64>, fetching: bool) {
     let fenced = |account: &u64| Fenced { account: *account, group, with, fetching };
-    let all: BTreeSet<u64> = {
+    let all: BTreeSet<(GroupId, u64)> = {
         let mut of = core.fences.of.lock();
         if accounts.is_empty() {
             of.remove(&group);
         } else {
             of.insert(group, accounts.iter().map(fenced).collect());
         }
-        of.values().flatten().map(|f| f.account).collect()
+        of.values().flatten().map(|f| (f.group, f.account)).collect()
     };
     core.views.publish(|view| view.fenced = all.into_iter().collect());
 }

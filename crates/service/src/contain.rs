@@ -318,8 +318,23 @@ pub fn lift(
     let state = view.account(account)?;
     let number = account.as_u64();
     let find = |id: &String| {
-        let written = view.region.quarantines_of(number).find(|q| q.id == *id);
-        written.or_else(|| state.import(id)).ok_or_else(|| no_such("quarantine", id))
+        let counts = judge(view, state);
+        let written = view
+            .region
+            .quarantines_of(number)
+            .filter(|q| q.id == *id && counts(Claim::Quarantine(q)));
+        let copies: Vec<_> =
+            written.chain(state.import(id).filter(|q| counts(Claim::Imported(q)))).collect();
+        let longest = *copies.iter().max().ok_or_else(|| no_such("quarantine", id))?;
+        // A lift goes by the id: lifting a decoy would free the real target.
+        let whom = |q: &Quarantine| q.target.as_ref().map(|t| (t.kind, t.id.clone()));
+        match copies.iter().find(|copy| whom(copy) != whom(longest)) {
+            Some(other) => Err(invalid(format!(
+                "n{} and n{} name different targets for the quarantine {id}: one of them may have been taken, see docs/threat-model.md",
+                longest.node, other.node
+            ))),
+            None => Ok(longest),
+        }
     };
     let quarantines = ids
         .iter()

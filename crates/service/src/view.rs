@@ -24,8 +24,8 @@ pub struct View {
     pub region: RegionState,
     /// How far each origin is in this view.
     pub positions: Clock,
-    /// Accounts whose state here differs from the voters': nothing is decided about them.
-    pub fenced: OrdSet<u64>,
+    /// Accounts whose state here differs from that of a group's voters: while they live there, nothing is decided about them.
+    pub fenced: OrdSet<(GroupId, u64)>,
     /// When it was published: monotonic time of its node.
     pub published_at: Duration,
     /// The organization, and the cluster's id that it is made of.
@@ -98,7 +98,7 @@ impl View {
         if !(self.is_whole(group) && self.is_whole(GroupId::DIRECTORY)) {
             return Err(account_not_found(account));
         }
-        if self.fenced.contains(&account.as_u64()) {
+        if self.fenced.contains(&(group, account.as_u64())) {
             let message = format!(
                 "this node's state of the account {account} differs from the voters' and is fetched anew: ask another node"
             );

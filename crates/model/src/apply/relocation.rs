@@ -17,6 +17,7 @@ use crate::{
     record::{Fence, Home},
     rejection::{Rejection, RejectionKind},
     state::Applied,
+    version::VOTERS_SPEAK,
 };
 
 type Step = Result<(Vec<Record>, Vec<LocalRow>), Rejection>;
@@ -114,6 +115,12 @@ impl GroupState {
         }
         if c.upto <= c.after && !c.last {
             return Err(Rejection::invalid("A part of a move ends before it begins."));
+        }
+        // Later writes count on from the base, and must come out newer than every row.
+        let is_sound =
+            c.base < u64::MAX / 4 && place.home.as_ref().is_none_or(|home| home.base <= c.base);
+        if !is_sound && self.version() >= VOTERS_SPEAK {
+            return Err(Rejection::invalid("The revisions of a move can't go on from its base."));
         }
         let dot = Dot { origin: origin(self.group), sequence: index };
         let mut taken = Vec::with_capacity(c.rows.len() + 1);

@@ -444,7 +444,7 @@ fn the_number_of_a_closed_account_is_never_given_again() {
 #[test]
 fn a_batch_of_the_directory_sees_its_own_steps() {
     let mut directory = founded();
-    let system = CallerRef { kind: crate::command::caller_kind::SYSTEM, ..CallerRef::default() };
+    let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
     let envelope = |command| Envelope {
         caller: Some(system.clone()),
         command: Some(command),
@@ -545,8 +545,7 @@ fn a_version_is_raised_step_by_step_and_by_the_cluster_alone() {
     let error = run(&mut directory, raise(2)).unwrap_err();
     assert!(error.contains("Only the cluster"), "{error}");
     let as_system = |directory: &mut DirectoryState, version| {
-        let caller =
-            CallerRef { kind: crate::command::caller_kind::SYSTEM, ..CallerRef::default() };
+        let caller = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
         let envelope =
             Envelope { caller: Some(caller), command: Some(raise(version)), ..Envelope::default() };
         let refused = directory.apply(7, 7, &envelope).outcome.into_result().err();

@@ -148,12 +148,17 @@ impl DirectoryState {
         c: &SetIssuing,
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
-        if self.signing_keys_of(c.node).next().is_none() {
-            return Err(Rejection::no_such("signing key of node", &format!("n{}", c.node)));
-        }
         // Voters of older builds don't see these two members.
         let is_known = self.version() >= VOTERS_SPEAK;
         let (everywhere, distrusted) = (c.everywhere && is_known, c.distrust && is_known);
+        let mut keys: Vec<_> = self.signing_keys_of(c.node).cloned().collect();
+        if keys.is_empty() {
+            if !distrusted || (self.node(c.node).is_none() && self.departed(c.node).is_none()) {
+                return Err(Rejection::no_such("signing key of node", &format!("n{}", c.node)));
+            }
+            // A node must not escape by naming no key.
+            keys.push(SigningKey { node: c.node, ..SigningKey::default() });
+        }
         if distrusted {
             self.check_quorum_stays(c.node)?;
         } else if self.is_distrusted(c.node) {
@@ -163,7 +168,7 @@ impl DirectoryState {
             )));
         }
         let barred = !c.allowed || distrusted;
-        for key in self.signing_keys_of(c.node) {
+        for key in &keys {
             let changed =
                 SigningKey { barred, everywhere: everywhere && !barred, distrusted, ..key.clone() };
             if changed != *key {

@@ -1,11 +1,11 @@
 //! Who is denied now: what nodes have written and groups have lifted, put together.
 
-use std::sync::Arc;
+use std::{cell::LazyCell, collections::BTreeMap, sync::Arc};
 
 use tidegate_replica::{NodeId, lattice::TwoPhaseSet};
 
 use super::{
-    CLOCK_SKEW_MAX_MILLIS, Quarantine, ROOT_ENTITY, RegionState, Subject, VoidSessions,
+    CLOCK_SKEW_MAX_MILLIS, NODE_MAX, Quarantine, ROOT_ENTITY, RegionState, Subject, VoidSessions,
     times::Timed, void_is_over,
 };
 use crate::{AccountState, command::ImportRegion};
@@ -104,6 +104,17 @@ pub fn is_void(
     before > 0 && issued < before.saturating_add(CLOCK_SKEW_MAX_MILLIS)
 }
 
+/// As many values as leave room in a log entry for the other lists of an import.
+fn one_entry<'a, T: prost::Message + Clone + 'a>(
+    values: impl Iterator<Item = &'a Arc<T>>,
+) -> Vec<T> {
+    let mut room: usize = 20 << 10;
+    let fits = |value: &&Arc<T>| {
+        room.checked_sub(value.encoded_len()).inspect(|left| room = *left).is_some()
+    };
+    values.filter(fits).map(|value| T::clone(value)).collect()
+}
+
 impl AccountState {
     /// Whether the quarantine with this id was lifted.
     pub fn has_lifted(&self, id: &str) -> bool {
@@ -147,6 +158,13 @@ impl AccountState {
         counts: Judge<'_>,
     ) -> Option<ImportRegion> {
         let number = self.id().as_u64();
+        let held = LazyCell::new(|| {
+            let mut by_writer = BTreeMap::<u64, usize>::new();
+            for imported in self.imported.values() {
+                *by_writer.entry(imported.node).or_default() += 1;
+            }
+            by_writer
+        });
         let wanted = |q: &&Arc<Quarantine>| {
             // Another writer's copy may prolong a quarantine, and never turn it on somebody else.
             let prolongs = |have: &Arc<Quarantine>| {
@@ -156,10 +174,11 @@ impl AccountState {
             self.imported.get(q.id.as_str()).is_none_or(prolongs)
                 && q.lasts(now)
                 && !self.has_lifted(&q.id)
+                && held.get(&q.node).is_none_or(|count| *count < NODE_MAX)
                 && counts(Claim::Quarantine(q))
         };
-        let quarantines = region.quarantines_of(number).filter(wanted).take(limit);
-        let mut quarantines: Vec<_> = quarantines.map(|q| Quarantine::clone(q)).collect();
+        let quarantines = region.quarantines_of(number).filter(wanted);
+        let mut quarantines = one_entry(quarantines.take(limit));
         quarantines.sort_by(|a, b| (&a.id, b).cmp(&(&b.id, a)));
         quarantines.dedup_by(|b, a| a.id == b.id);
         let withdrawn = self.imported.values().filter(|q| !counts(Claim::Imported(q)));
@@ -168,7 +187,7 @@ impl AccountState {
             let newer = self.void.get(v.role.as_str()).is_none_or(|have| have < *v);
             newer && !void_is_over(v.before, now)
         });
-        let voids: Vec<_> = voids.take(limit).map(|v| (**v).clone()).collect();
+        let voids = one_entry(voids.take(limit));
         let some = !(quarantines.is_empty() && voids.is_empty() && withdrawn.is_empty());
         some.then_some(ImportRegion { quarantines, voids, withdrawn })
     }

@@ -9,7 +9,7 @@ use prost::Message as _;
 use tidegate_consensus::begin_at;
 use tidegate_model::{
     DirectoryState, Key,
-    record::{Cluster, Placement},
+    record::{AccountPlacement, Cluster, Placement},
 };
 use tidegate_replica::{Clock, Dot, GroupId, NodeId, Record, Stamp};
 use tidegate_store::{Committer, Engine, NodeStore, SledEngine, StoreError, Tree};
@@ -95,8 +95,12 @@ fn begin_anew(
                 let settled = old.changes;
                 let (region, voters) = (config.region.clone(), vec![config.node]);
                 let leaving = Vec::new();
-                let new = Placement { region, voters, leaving, settled, ..old };
+                let new = Placement { region, voters, former: Vec::new(), leaving, settled, ..old };
                 Some(new.encode_to_vec().into())
+            }
+            Some(Key::AccountPlacement(_)) => {
+                let old = AccountPlacement::decode(value).unwrap_or_default();
+                Some(AccountPlacement { former: Vec::new(), ..old }.encode_to_vec().into())
             }
             _ => Some(value),
         };

@@ -69,10 +69,11 @@ pub(super) fn check_speaker(
             "only voters of a group act for its clients: carry the whole call",
         ),
         _ if votes(core, peer, GroupId::DIRECTORY) => Ok(()),
-        _ => require(
-            concerned(core, &read).is_some_and(|group| votes(core, peer, group)),
-            "only voters of the directory act for the cluster",
-        ),
+        _ => {
+            let may = concerned(core, group, &read).is_some_and(|of| votes(core, peer, of));
+            require(may, "only voters of the directory act for the cluster")?;
+            if group == GroupId::DIRECTORY { check_small() } else { Ok(()) }
+        }
     }
 }
 
@@ -84,19 +85,21 @@ fn is_ordered(core: &Core, peer: NodeId, said: &RecoverGroups) -> bool {
             || !said.lost.iter().any(|node| hears(core, NodeId(*node))))
 }
 
-/// The group whose voters may say this for the cluster: that its voters are changed, and what becomes of an account that it hands over.
-fn concerned(core: &Core, envelope: &Envelope) -> Option<GroupId> {
+/// The group whose voters may say this to the group `to`: that its voters are changed, and what becomes of an account that it hands over.
+fn concerned(core: &Core, to: GroupId, envelope: &Envelope) -> Option<GroupId> {
     let view = core.views.load();
     let leaves = |account: u64, epoch: u64| {
         let placement = view.directory.account(AccountId::from_u64(account).ok()?)?;
         (placement.epoch == epoch && placement.previous != 0).then_some(GroupId(placement.previous))
     };
     match envelope.command.as_ref()? {
+        Command::Relocate(c) => {
+            let Relocation::Adopt(c) = c.step.as_ref()? else { return None };
+            let place = view.directory.account(AccountId::from_u64(envelope.account).ok()?)?;
+            leaves(envelope.account, c.epoch).filter(|_| place.group == to.0)
+        }
+        _ if to != GroupId::DIRECTORY => None,
         Command::VotersChanged(c) => Some(GroupId(c.group)),
-        Command::Relocate(c) => match c.step.as_ref()? {
-            Relocation::Adopt(c) => leaves(envelope.account, c.epoch),
-            Relocation::Fence(_) | Relocation::Release(_) => None,
-        },
         Command::ChangeMembership(c) => match c.change.as_ref()? {
             Change::Moved(c) => leaves(c.account, c.epoch),
             Change::Released(c) => leaves(c.account, c.epoch),

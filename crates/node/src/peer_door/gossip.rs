@@ -62,7 +62,10 @@ pub(crate) fn exists(core: &Core, view: &View, origin: Origin) -> bool {
 fn owns(directory: &DirectoryState, group: GroupId, key: &[u8]) -> Option<bool> {
     // A later build's key is in nobody's way here.
     let Some((epoch, read)) = Key::decode_at(key) else { return Some(true) };
-    let Some(account) = Key::account(key) else {
+    // Two of the directory's keys have the kinds of an account's.
+    let Some(account) =
+        Key::account(key).filter(|_| !matches!(read, Key::Alias(_) | Key::Features))
+    else {
         return Some(
             group
                 == if let Key::ApplyVersion(of) = read { GroupId(of) } else { GroupId::DIRECTORY },
@@ -96,13 +99,15 @@ pub(crate) fn check_frame(core: &Core, view: &View, frame: &Frame) -> Result<(),
     // Voters of the directory place accounts, so their groups need not wait until that has arrived.
     let places = || {
         let mut voters = directory.placement(group).into_iter().flat_map(Placement::speakers);
-        voters.all(|node| directory.votes(node, GroupId::DIRECTORY))
+        voters
+            .all(|node| directory.votes(node, GroupId::DIRECTORY) || directory.is_distrusted(node))
     };
     for record in &frame.records {
         match owns(directory, group, &record.key) {
             Some(false) => return refuse(Some(format!("{} has another group's key", record.dot))),
             // Older builds forgot the numbers of closed accounts, and left their tombstones.
-            None if record.value.is_none() && record.stamp.epoch == 0 => {}
+            None if record.value.is_none()
+                && Key::decode_at(&record.key).is_some_and(|(epoch, _)| epoch == 0) => {}
             None if !places() => return refuse(None),
             _ if is_beyond(core, record) && !places() => return refuse(None),
             _ => {}

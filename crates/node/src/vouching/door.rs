@@ -46,6 +46,17 @@ fn check_stamp(view: &View, record: &Record) -> Result<(), Doubt> {
     let Record { stamp, dot, value: None, key } = record else { return Ok(()) };
     let account = Key::account(key).and_then(|account| AccountId::from_u64(account).ok());
     let epoch = account.and_then(|a| view.directory.account(a)).map_or(0, |place| place.epoch);
+    // A tombstone under a later epoch's key would end the account's present stay.
+    if Key::decode_at(key).is_some_and(|(of_key, _)| of_key != stamp.epoch) {
+        return forged(format!("{dot} has another epoch's key"));
+    }
+    let place = account.and_then(|a| view.account(a).ok()).map(|state| state.place());
+    let base = place
+        .filter(|place| place.epoch == epoch && epoch == stamp.epoch)
+        .and_then(|place| place.home.as_ref());
+    if base.is_some_and(|home| stamp.revision > home.base.saturating_add(dot.sequence)) {
+        return Err(None);
+    }
     match stamp.epoch {
         0 if stamp.revision == dot.sequence => Ok(()),
         1.. if stamp.epoch > epoch => Err(None),

@@ -215,6 +215,16 @@ fn a_state_is_vouched_for_at_one_position_and_no_other() {
     assert_eq!(why(&victim, page(odd)), "g1.0:1 has another write's stamp");
 }
 
+#[test]
+fn a_tombstone_opens_no_epoch() {
+    let key = Key::User(7, "nobody".to_owned()).encode_at(999);
+    let records = vec![Record { key, value: None, ..record(1, "") }];
+    assert_eq!(
+        why(&vouching(VICTIM, &ALL), page(Frame { records, ..frame_upto(5) })),
+        "g1.0:1 has another epoch's key"
+    );
+}
+
 fn frame_upto(upto: u64) -> Frame {
     Frame { origin: ORIGIN, after: 0, upto, records: Vec::new(), trace: None, proof: None }
 }

@@ -6,7 +6,7 @@ use tidegate_model::{
     CallerRef, GroupState, Key,
     command::caller_kind,
     ids,
-    record::{AccessKey, Account, AccountPlacement, Cluster, InlinePolicy, Role, User},
+    record::{AccessKey, Account, AccountPlacement, Cluster, InlinePolicy, Placement, Role, User},
     region::{CLOCK_SKEW_MAX_MILLIS, Lift, RegionKey},
 };
 use tidegate_policy::{Context, Effect};
@@ -18,6 +18,7 @@ use crate::{AssumeRole, Insight, Question, assume_role, authenticate, check_stan
 pub(crate) const ACCOUNT: u64 = 123_456_789_012;
 const OPERATOR: u64 = 1;
 pub(crate) const NOW: UnixMillis = UnixMillis(1_795_467_600_000);
+const VOTER: NodeId = NodeId(1);
 const NODE: NodeId = NodeId(4);
 pub(crate) const ADA: &str = "arn:aws:iam::123456789012:user/ada";
 pub(crate) const BOB: &str = "arn:aws:iam::123456789012:user/bob";
@@ -50,6 +51,10 @@ impl Rig {
         let mut rig = Self { view: View::default(), sequence: 0 };
         let cluster = Cluster { operator: OPERATOR, ..Cluster::default() };
         rig.directory(&Key::Cluster, &cluster);
+        rig.directory(
+            &Key::Placement(0),
+            &Placement { voters: vec![VOTER.0], ..Placement::default() },
+        );
         for account in [OPERATOR, ACCOUNT] {
             let placement =
                 AccountPlacement { account, group: 1, active: true, ..AccountPlacement::default() };
@@ -240,7 +245,8 @@ fn a_permission_is_needed_and_a_place_above_the_target() {
         assert_eq!(why(rig.ask(&ada, named.clone())), Reason::AccessDenied, "{named:?}");
     }
     let operator = rig.caller(OPERATOR, "");
-    assert!(rig.ask(&operator, arn(operators)).is_ok());
+    assert_eq!(why(rig.ask(&operator, arn(operators))), Reason::ValidationError, "only at a voter");
+    assert!(quarantine(&rig.view, &operator, &asked(arn(operators)), VOTER, NOW).is_ok());
     assert_eq!(
         why(rig.ask(&operator, Named::Account("000000000001".into()))),
         Reason::ValidationError
@@ -449,4 +455,42 @@ fn quarantines_are_shown_to_their_account_and_to_operators() {
     assert!(check_list(&rig.view, &root, other).is_err());
     assert!(check_list(&rig.view, &operator, None).is_ok());
     assert!(check_list(&rig.view, &rig.caller(ACCOUNT, "bob"), account).is_err());
+}
+
+#[test]
+fn a_read_replica_s_quarantine_needs_an_issuer_who_may() {
+    let rig = Rig::new();
+    let operator = rig.caller(OPERATOR, "");
+    let counts = |target, issuer: &str| {
+        let written =
+            Quarantine { issuer_principal: issuer.into(), ..rig.ask(&operator, target).unwrap() };
+        judge(&rig.view, &rig.caller(ACCOUNT, "").state)(Claim::Quarantine(&written))
+    };
+    assert!(counts(arn(BOB), ADA) && counts(arn(BOB), ROLE));
+    for issuer in
+        [BOB, "", "arn:aws:iam::123456789012:user/nobody", "arn:aws:iam::000000000009:root"]
+    {
+        assert!(!counts(arn(ADA), issuer), "{issuer}");
+    }
+    assert!(!counts(Named::AccessKey(key_id(ACCOUNT, "")), ADA), "the root user stands above her");
+}
+
+#[test]
+fn a_decoy_with_the_same_id_frees_nobody() {
+    let mut rig = Rig::new();
+    let operator = rig.caller(OPERATOR, "");
+    let mut decoy = rig.ask(&operator, arn(BOB)).unwrap();
+    decoy.until += 1;
+    rig.contain(arn(ADA));
+    let origin = Origin::Node { node: NodeId(5), incarnation: 1 };
+    let record = rig.record(
+        RegionKey::Quarantine(ACCOUNT, decoy.id.clone()).encode(origin).unwrap(),
+        &decoy,
+        origin,
+    );
+    rig.view.region.absorb(&record).unwrap();
+    let ada = rig.caller(ACCOUNT, "ada");
+    assert!(check_standing(&rig.view, &ada.state, &ada.reference, &ada.resolved, NOW).is_err());
+    let refused = lift(&rig.view, &operator, ada.account, &[decoy.id]).unwrap_err();
+    assert!(refused.message.starts_with("n5 and n4 name different targets"), "{refused}");
 }

@@ -525,6 +525,7 @@ fn a_role_of_another_account_needs_the_word_of_both_and_remembers_where_its_sess
         until: NOW.0 + 60_000,
         reason: "test".into(),
         issued: NOW.0,
+        issuer_principal: format!("arn:aws:iam::{ACCOUNT:012}:root"),
         ..Quarantine::default()
     };
     for (id, contained) in [("AIDABOB", false), ("AIDAADA", true)] {

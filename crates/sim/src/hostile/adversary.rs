@@ -19,7 +19,7 @@ use tidegate_proto::peer::v1::{
     GossipRequest, Hello, Lane, RememberRequest, gossip_request::Frame,
     peer_service_client::PeerServiceClient,
 };
-use tidegate_replica::{Clock, Message};
+use tidegate_replica::{Clock, Message, Origin};
 use tidegate_store::NodeStore;
 use tonic::transport::{Channel, Endpoint};
 use turmoil::net::TcpStream;
@@ -48,6 +48,8 @@ pub(super) struct Mind {
     pub(super) clock: Clock,
     /// Genuine messages, to replay.
     pub(super) heard: Vec<Message>,
+    /// Genuine whole states with their proofs, to tamper with.
+    pub(super) states: BTreeMap<Origin, tidegate_replica::Frame>,
     pub(super) marks: RememberRequest,
     /// Its lies to the questions of each node, still to be sent.
     pub(super) owed: BTreeMap<u64, Vec<Message>>,
@@ -113,6 +115,7 @@ impl Adversary {
             random: ChaCha8Rng::seed_from_u64(seed),
             clock: store.clock()?,
             heard: Vec::new(),
+            states: BTreeMap::new(),
             marks: RememberRequest::default(),
             owed: BTreeMap::new(),
             quarantine: "unknown".to_owned(),

@@ -13,7 +13,7 @@ use tidegate_proto::peer::v1::{
     gossip_request::Frame,
     peer_service_server::{PeerService, PeerServiceServer},
 };
-use tidegate_replica::Message;
+use tidegate_replica::{Continuation, GroupId, Message};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tonic::{
     Request, Response, Status, Streaming,
@@ -22,7 +22,10 @@ use tonic::{
 };
 use turmoil::net::{TcpListener, TcpStream};
 
-use super::adversary::{Adversary, Mind, now};
+use super::{
+    adversary::{Adversary, Mind, now},
+    gossip::OPERATOR,
+};
 use crate::{workload::Failure, world::PORTS};
 
 type Answer<T> = Result<Response<T>, Status>;
@@ -35,6 +38,9 @@ impl Mind {
             Message::Pull { origin, after, nonce, .. } => {
                 let page = self.page(origin, after, nonce);
                 self.owed.entry(from).or_default().push(page);
+            }
+            Message::PullReply { frame, next: Continuation::Done, .. } if frame.after == 0 => {
+                self.states.insert(frame.origin, frame);
             }
             Message::Push { .. } | Message::PullReply { .. } | Message::Swim(_) => {
                 self.heard.push(message);
@@ -145,9 +151,20 @@ impl PeerService for Adversary {
 
     async fn account_digests(
         &self,
-        _: Request<pb::AccountDigestsRequest>,
+        request: Request<pb::AccountDigestsRequest>,
     ) -> Answer<pb::AccountDigestsResponse> {
-        Ok(Response::new(pb::AccountDigestsResponse::default()))
+        let mut mind = self.0.lock();
+        mind.counts.add("hostile answers to AccountDigests", 1);
+        let position = mind.clock.of_group(GroupId(request.get_ref().group));
+        let position = position.map(|(origin, sequence)| pb::OriginPosition {
+            origin: origin.to_bytes().to_vec().into(),
+            sequence,
+        });
+        let accounts = vec![pb::AccountDigest { account: OPERATOR, digest: mind.noise() }];
+        Ok(Response::new(pb::AccountDigestsResponse {
+            positions: position.into_iter().collect(),
+            accounts,
+        }))
     }
 
     async fn recover(&self, _: Request<pb::RecoverRequest>) -> Answer<pb::RecoverResponse> {

@@ -105,6 +105,8 @@ impl Mind {
             (Key::User(OPERATOR, INNOCENT.to_owned()).encode(), None),
             (Key::AccessKey(OPERATOR, KEY_ID.to_owned()).encode(), None),
             (Key::Node(1).encode(), None),
+            (Key::Features.encode(), None),
+            (Key::User(OPERATOR, FORGED.to_owned()).encode_at(999), None),
             (
                 Key::ApplyVersion(group.0).encode(),
                 Some(ApplyVersion { version: u32::MAX }.encode_to_vec()),
@@ -143,6 +145,23 @@ impl Mind {
         Message::Push { frame: self.frame(origin, after), hops: self.pick(&[0, 1, u32::MAX]) }
     }
 
+    /// A genuine catch-up with one record more, or one less.
+    fn tampered(&mut self, origin: Origin, after: u64) -> Option<Frame> {
+        let mut frame =
+            Frame { after, ..self.states.get(&origin).filter(|state| state.upto > after)?.clone() };
+        frame.records.retain(|record| record.dot.sequence > after);
+        if let Some(group) = origin.group().filter(|_| self.random.random_bool(0.8)) {
+            let (key, value) = self.write_of_group(group);
+            let (stamp, dot) =
+                (Stamp { epoch: 0, revision: frame.upto }, Dot { origin, sequence: frame.upto });
+            frame.records.push(Record { key, value: value.map(Bytes::from), stamp, dot });
+        } else {
+            frame.records.pop();
+        }
+        self.counts.add("tampered catch-ups", 1);
+        Some(frame)
+    }
+
     /// Answers a question for what lies behind `after`.
     pub(super) fn page(&mut self, origin: Origin, after: u64, nonce: u64) -> Message {
         if self.stalls {
@@ -157,7 +176,7 @@ impl Mind {
                 replaces: false,
             };
         }
-        let frame = self.frame(origin, after);
+        let frame = self.tampered(origin, after).unwrap_or_else(|| self.frame(origin, after));
         let next =
             if self.random.random_bool(0.7) { Continuation::Done } else { Continuation::Follows };
         let (cut, replaces) = (self.near(frame.upto), self.random.random_bool(0.2));
@@ -195,6 +214,13 @@ impl Mind {
             10 | 11 => {
                 self.heard.choose(&mut self.random).cloned().unwrap_or(Message::Ping { nonce })
             }
+            12 => Message::Ack { published: self.clock.clone(), digests },
+            13 => Message::Pull {
+                origin: Origin::Group { group: GroupId(self.group()), generation: 0 },
+                after: 0,
+                base: 0,
+                nonce,
+            },
             _ => self.push(),
         };
         let owed = self.owed.remove(&to).unwrap_or_default();

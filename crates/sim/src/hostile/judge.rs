@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use tidegate_model::region::KEYS;
+use tidegate_model::{Key, region::KEYS};
 use tidegate_proto::{
     cluster::v1::DescribeClusterRequest, iam::v1::CreateUserRequest,
     sts::v1::GetCallerIdentityRequest,
 };
-use tidegate_replica::{INCARNATIONS_MAX, NodeId};
+use tidegate_replica::{GroupId, INCARNATIONS_MAX, NodeId};
 
 use super::{Before, FORGED, HOSTAGE, PATIENCE, THIEF, WRITTEN_BYTES, soon};
 use crate::{
@@ -90,6 +90,12 @@ pub(super) fn stores(cluster: &Cluster, before: &Before, is_over: bool) -> Resul
         ensure(
             rest.len() <= writers.len().min(most),
             format!("the clock of n{node} has grown: {rest:?}"),
+        )?;
+        ensure(
+            store
+                .record(&Key::Features.encode())?
+                .is_none_or(|r| r.dot.origin.group() == Some(GroupId::DIRECTORY)),
+            "a group wrote a key of the directory",
         )?;
         let mut bytes = 0;
         store.sweep(KEYS.0, KEYS.1, |record| {

@@ -15,8 +15,9 @@ use prost::Message;
 use serde::Deserialize;
 use tempfile::TempDir;
 use tidegate_client::{Client, Credentials};
+use tidegate_model::version::APPLY_VERSION;
 use tidegate_proto::{
-    cluster::v1::{DescribeClusterRequest, DescribeNodeRequest},
+    cluster::v1::DescribeClusterRequest,
     cluster::v1::{Node, RegisterNodeRequest, RegisterNodeResponse},
     common::v1::{Consistency, consistency::Mode},
     decision::v1::{AuthorizeRequest, AuthorizeResponse, Question},
@@ -155,17 +156,15 @@ impl Cluster {
         }
     }
 
-    /// Waits until the five nodes have every group at the newest apply version of their program.
+    /// Waits until the five nodes have every group at the newest apply version.
     pub(crate) async fn upgraded(&self) {
         for node in NODES {
             eventually("every group is at the newest version", async || {
                 let client = self.client(node).await;
-                let said = futures::join!(
-                    client.send(&DescribeNodeRequest {}),
-                    client.send(&DescribeClusterRequest {})
-                );
-                let (Ok(own), Ok(cluster)) = said else { return false };
-                cluster.groups.iter().all(|group| group.apply_version == own.apply_version_max)
+                let said = client.send(&DescribeClusterRequest {}).await;
+                said.is_ok_and(|said| {
+                    said.groups.iter().all(|group| group.apply_version == APPLY_VERSION)
+                })
             })
             .await;
         }

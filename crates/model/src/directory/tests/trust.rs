@@ -40,3 +40,12 @@ fn distrust_is_for_good_and_spares_the_quorum() {
     assert!(run(&mut directory, say(3, false)).unwrap_err().contains("for good"));
     assert!(run(&mut directory, say(2, true)).unwrap_err().contains("no quorum without n2"));
 }
+
+#[test]
+fn a_node_without_a_key_is_distrusted_too() {
+    let mut directory = DirectoryState { version: Some(VOTERS_SPEAK), ..founded() };
+    let distrust =
+        |node| Command::SetIssuing(SetIssuing { node, distrust: true, ..SetIssuing::default() });
+    run(&mut directory, distrust(5)).unwrap();
+    assert!(directory.is_distrusted(5) && run(&mut directory, distrust(9)).is_err());
+}
