@@ -15,11 +15,23 @@ RUNS = {
     "decisions": "grpc",
     "writes of the root user": "writes --alone",
     "writes of an IAM user": "writes --alone --user --clients 64",
+    "gossip": "urgent",
 }
+
+
+def arrivals(bench: str, program: str) -> dict[str, float]:
+    """Gives the inverse of the time that a quarantine takes to each read replica."""
+    command = [bench, "--binary", program, "urgent", "--rounds", "3"]
+    table = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
+    rows = [line.split(" | ") for line in table.splitlines() if re.match(r"\| n[45] ", line)][:2]
+    columns = {"idle": 1, "beside 64 writers": 2, "behind 1,000 changes": 5}
+    return {name: 1 / sum(float(row[at].split()[0]) for row in rows) for name, at in columns.items()}
 
 
 def rates(bench: str, program: str, words: str) -> dict[str, float]:
     """Runs one round, and gives the calls a second of each row."""
+    if words == "urgent":
+        return arrivals(bench, program)
     command = [bench, "--binary", program, *words.split(), "--rounds", "1", "--seconds", "2"]
     table = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
     return {row: float(rate) for row, rate in re.findall(r"^\| (.+?) \| (\d+) ", table, re.M)}

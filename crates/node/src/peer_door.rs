@@ -13,6 +13,8 @@ use std::{
 };
 
 use parking_lot::Mutex;
+use prost::Message as _;
+use tidegate_proto::membership::v1::RecoveryOrder;
 use tidegate_proto::peer::v1::{
     AccountDigestsRequest, CarryRequest, ComeBackRequest, ForwardRequest, GossipRequest,
     GrantRequest, IntroduceRequest, RaftRequest, ReadIndexRequest, RecoverRequest, RememberRequest,
@@ -186,7 +188,9 @@ impl Row for AccountDigestsRequest {
 
 /// Each step verifies the operator's order for its group.
 impl Row for RecoverRequest {
-    fn check(&self, core: &Core, _: NodeId) -> Result<(), Status> {
+    fn check(&self, core: &Core, peer: NodeId) -> Result<(), Status> {
+        let conductor = RecoveryOrder::decode(self.order.clone()).unwrap_or_default().conductor;
+        require(conductor == 0 || conductor == peer.0, "the order is for another node: ask again")?;
         check_group_count(core, self.groups.len())
     }
 }

@@ -90,7 +90,10 @@ async fn ask(
 fn is_believed(core: &Core, peer: NodeId, answer: &ComeBackResponse) -> bool {
     let view = core.views.load();
     let voters = view.directory.placement(GroupId::DIRECTORY);
-    if core.vouching.learns() || voters.is_none_or(|p| p.speakers().any(|n| n == peer.0)) {
+    if core.vouching.is_taught_by(peer)
+        || voters.is_none()
+        || view.directory.votes(peer.0, GroupId::DIRECTORY)
+    {
         return true;
     }
     let known = generation(core, &view, GroupId::DIRECTORY);

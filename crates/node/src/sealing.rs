@@ -41,7 +41,10 @@ fn common(mine: &[u32], others: &[&[u32]]) -> Option<u32> {
 }
 
 fn voters(view: &View) -> BTreeSet<u64> {
-    view.directory.placements().flat_map(|p| p.speakers().collect::<Vec<_>>()).collect()
+    view.directory
+        .placements()
+        .flat_map(|p| p.speakers().filter(|n| !view.directory.is_distrusted(*n)))
+        .collect()
 }
 
 /// The key that new secrets are sealed under.

@@ -143,7 +143,8 @@ impl Vouching {
         !teachers.is_empty()
     }
 
-    fn is_taught_by(&self, from: NodeId) -> bool {
+    /// True while this node believes a peer of its settings about the directory.
+    pub(crate) fn is_taught_by(&self, from: NodeId) -> bool {
         self.learns() && self.teachers.lock().contains(&from.0)
     }
 

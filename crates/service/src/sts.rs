@@ -31,6 +31,7 @@ pub use self::{
 use crate::{
     Caller, Denial, Reason, ServiceError, View, check_standing, judge,
     standing::{contained, lineage_across, refusal},
+    trusted::is_borrowed,
 };
 
 /// Asks for a session of a role.
@@ -241,6 +242,11 @@ pub fn assume_role(
         Some((EntityKind::Role, name)) => &state.role(name).ok_or_else(nobody)?.value,
         _ => return Err(nobody()),
     };
+    if account != caller.account
+        && is_borrowed(view, role, caller.account, &caller.resolved.principal.entity_id)
+    {
+        return Err(nobody());
+    }
     let trust = state.trust(&role.name).ok_or_else(nobody)?;
     let mut asking = Asking::new(caller, request, (account, role), trust, now);
     describe(&mut asking.context, tags, transitive, &attributes.source_identity);

@@ -34,6 +34,19 @@ fn name_of(view: &View, id: &str) -> Option<String> {
     accounts.filter(|a| a.account().is_some()).find_map(|account| account.name_of_principal(id))
 }
 
+/// True if a role trusts this unique id as that of another account than the `caller`'s. The voters of a
+/// group choose the ids of its accounts, so an id alone proves nothing across accounts.
+pub(crate) fn is_borrowed(view: &View, role: &Role, caller: AccountId, id: &str) -> bool {
+    let entity = |id: &'_ str| id.split(':').next().unwrap_or_default().to_owned();
+    let id = entity(id);
+    let is_elsewhere = || {
+        let mut accounts = view.groups.values().flat_map(GroupState::accounts);
+        accounts.any(|account| account.id() != caller && account.name_of_principal(&id).is_some())
+    };
+    let mut named = role.trusted.iter().filter(|trusted| entity(&trusted.id) == id);
+    named.any(|trusted| account_of(&trusted.name).map_or_else(is_elsewhere, |of| of != caller))
+}
+
 /// The trust policy of a role with the names that `now` knows. It gives nothing where it can't tell, and no name for somebody who is gone.
 fn shown(role: &Role, now: impl Fn(&str, &str) -> Option<Option<String>>) -> String {
     if role.trusted.is_empty() {

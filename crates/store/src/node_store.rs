@@ -258,7 +258,13 @@ impl NodeStore {
         Ok(gone)
     }
 
-    fn raise_floor(&self, origin: Origin, upto: u64, batch: &mut Batch) -> Result<(), StoreError> {
+    /// Adds to `batch` that tombstones of an origin up to `upto` may be missing here.
+    pub fn raise_floor(
+        &self,
+        origin: Origin,
+        upto: u64,
+        batch: &mut Batch,
+    ) -> Result<(), StoreError> {
         if self.collected(origin)? < upto {
             let key = Bytes::copy_from_slice(&origin.to_bytes());
             batch.put(Tree::Floor, key, upto.to_be_bytes().to_vec());

@@ -8,8 +8,9 @@ impl AccountState {
     /// The partition that its ARNs begin with.
     pub fn partition(&self) -> &str {
         match self.account.as_ref().map_or("", |a| a.partition.as_str()) {
-            "" => "aws",
-            partition => partition,
+            partition @ ("aws-cn" | "aws-us-gov") => partition,
+            // Any other text could pass for the beginning of another account's ARN.
+            _ => "aws",
         }
     }
 

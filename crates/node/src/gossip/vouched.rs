@@ -1,9 +1,9 @@
 //! What the driver hears of others, and how it holds the end of a catch-up against what vouches for it.
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_replica::{Answer, CaughtUp, Clock, Message, NodeId};
-use tidegate_store::StoreError;
+use tidegate_replica::{Answer, CaughtUp, Clock, Message, NodeId, Record};
+use tidegate_store::{Batch, Change, StoreError};
 
 use super::Driver;
 use crate::vouching::{Vouched, vouched_state};
@@ -35,13 +35,35 @@ impl Driver {
         }
     }
 
+    /// Drops the tombstones that bury nothing here. The hash of a state does not show them, so they may
+    /// be made up. They count as collected: a peer that needs one gets a whole state.
+    fn drop_unproven(&self, state: &mut CaughtUp, changes: &[Change]) -> Result<(), StoreError> {
+        let is_live =
+            |old: &Record| old.value.is_some() && old.dot.origin.group() == state.origin.group();
+        let unproven = changes
+            .iter()
+            .filter(|c| c.new.value.is_none() && !c.old.as_ref().is_some_and(is_live));
+        let unproven: BTreeMap<_, _> = unproven.map(|c| (&c.new.key, c.new.dot.sequence)).collect();
+        let Some(last) = unproven.values().max() else { return Ok(()) };
+        state.writes.retain(|record| !unproven.contains_key(&record.key));
+        let mut batch = Batch::default();
+        self.store.raise_floor(state.origin, *last, &mut batch)?;
+        match self.store.engine().apply(&batch) {
+            Err(StoreError::Full { .. }) => Ok(()),
+            applied => applied,
+        }
+    }
+
     /// Holds the end of a catch-up against what vouches for it.
-    pub(super) fn check(&mut self, state: CaughtUp) -> Result<(), StoreError> {
+    pub(super) fn check(&mut self, mut state: CaughtUp) -> Result<(), StoreError> {
         let clock = Clock::from_iter([(state.origin, state.upto)]);
         let (_batch, changes) = self.store.merge(&state.writes, &clock, state.replaced.as_ref())?;
         let group = state.origin.group().unwrap_or_default();
         let leads_to = self.digests.after(group, &changes);
         let genuine = vouched_state(&state.proof).is_some_and(|vouched| vouched[..] == leads_to);
+        if genuine && !self.replica.is_first_hand(state.from, state.origin) {
+            self.drop_unproven(&mut state, &changes)?;
+        }
         let now = self.platform.monotonic();
         let records = Vouched { store: &self.store, vouching: &self.vouching };
         self.replica.checked(now, state, genuine, &records);

@@ -183,7 +183,9 @@ impl MembershipHandler {
             let _no_door = carrying::want(group);
             return Err(refuse(carrying::elsewhere()));
         }
-        let serving = view.directory.nodes().filter(|n| n.state == node_state::ACTIVE);
+        // The new node believes these about the directory.
+        let serving =
+            view.directory.nodes().filter(|n| view.directory.votes(n.id, GroupId::DIRECTORY));
         let session = &issued.session;
         let token = JoinToken {
             addresses: serving.map(|n| n.client_address.clone()).take(JOIN_ADDRESSES).collect(),

@@ -254,6 +254,7 @@ fn response(core: &Core, plans: &[GroupPlan], lost: &[u64], done: bool) -> Recov
         losses: losses(core, plans, lost),
         done,
         cluster_id: view.directory.cluster().map(|c| c.id.clone()).unwrap_or_default(),
+        conductor: core.me.0,
         needs_order: core.recovery_key.is_some(),
     }
 }
@@ -370,11 +371,11 @@ async fn level(
             let none = Said::new();
             let said = now.said.get(&plan.group).unwrap_or(&none);
             if plan.source != Source::Before {
-                // Whoever has more than was known when the plan was made begins it.
+                // The seed fetches what has turned up since the plan was made.
                 plan.base = said.get(&plan.seed).map_or(plan.base, |s| s.merged);
                 if let Some((node, more)) = said.iter().find(|(_, s)| s.merged > plan.base) {
                     tracing::warn!(group = plan.group, node, merged = more.merged, "has more");
-                    (plan.seed, plan.base, plan.source) = (*node, more.merged, Source::Gossip);
+                    (plan.base, plan.source) = (more.merged, Source::Gossip);
                 }
             }
             let lags = |s: &RecoveryState| s.merged != plan.base || s.published != plan.base;

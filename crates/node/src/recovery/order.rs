@@ -104,6 +104,7 @@ mod tests {
 
     fn order() -> RecoveryOrder {
         RecoveryOrder {
+            conductor: 0,
             cluster_id: "c1".to_owned(),
             voters: vec![4, 6, 7],
             groups: vec![OrderedGroup { group: 1, generation: 2, seeds: vec![5] }],

@@ -36,14 +36,8 @@ pub(super) struct GroupPlan {
     pub(super) survivors: Vec<u64>,
     /// Where the log goes on behind what another node has: that position and the digest of the state there. The log must not contradict it.
     pub(super) check: Option<(u64, Vec<u8>)>,
-    /// Who begins it where it does: the node that has most by gossip, and how much.
+    /// Who begins it where it does: a new voter, and the most that any node has by gossip.
     pub(super) otherwise: (u64, u64),
-}
-
-/// The node that has most of a generation by gossip; of several one that votes from then on.
-fn foremost(said: &Said, voters: &[u64]) -> Option<(u64, u64)> {
-    let of = |(node, state): (&u64, &RecoveryState)| (state.merged, voters.contains(node), *node);
-    said.iter().map(of).max().map(|(merged, _, node)| (node, merged))
 }
 
 /// The nodes that hold entries from behind a fork, by their position and digest. A recovery keeps
@@ -68,11 +62,18 @@ pub(super) fn plan(placement: &Placement, said: &Said, voters: &[u64]) -> Option
     // A fork has frozen the copies of read replicas, too: the halt lets them go on.
     let is_forked = said.values().any(|state| state.fork > 0);
     let survivors = said.keys().copied().filter(|n| is_forked || speakers.contains(n)).collect();
-    let before = said.iter().find(|(_, s)| s.ended.len() > placement.ended.len());
+    // The seed owns the group, so only old and new voters are believed about logs and earlier tries.
+    let believed = || {
+        said.iter().filter(|(n, _)| voters.contains(n) || placement.speakers().any(|s| s == **n))
+    };
+    let before = believed().find(|(_, s)| s.ended.len() > placement.ended.len());
     if lost_voters.len() * 2 < speakers.len() && before.is_none() && !is_forked {
         return None;
     }
-    let otherwise = foremost(said, voters)?;
+    let foremost = said.values().max_by_key(|state| state.merged)?;
+    // It fetches from the others what it lacks, with the old voters' signatures.
+    let seed = voters.iter().max_by_key(|node| said.get(node).map(|state| state.merged));
+    let otherwise = (seed.copied().unwrap_or_default(), foremost.merged);
     let plan = GroupPlan {
         group,
         generation,
@@ -85,19 +86,18 @@ pub(super) fn plan(placement: &Placement, said: &Said, voters: &[u64]) -> Option
         otherwise,
     };
     // Whoever has begun the next generation is not argued with.
-    let open = said.iter().find(|(_, s)| s.open && s.ended.len() > placement.ended.len());
+    let open = believed().find(|(_, s)| s.open && s.ended.len() > placement.ended.len());
     if let Some((_, state)) = open.or(before) {
         let base = state.ended.last().copied().unwrap_or_default();
         return Some(GroupPlan { base, seed: state.seed, source: Source::Before, ..plan });
     }
-    let best = said.iter().filter(|(_, s)| s.voter).max_by_key(|(_, s)| (s.term, s.last));
+    let best = believed().filter(|(_, s)| s.voter).max_by_key(|(_, s)| (s.term, s.last));
     let Some((voter, log)) = best.filter(|(_, log)| log.last >= otherwise.1) else {
         return Some(plan);
     };
     // What is applied was committed: it can't contradict anybody.
     let behind = otherwise.1 > log.applied;
-    let digest = said.get(&otherwise.0).map(|s| s.digest.clone()).unwrap_or_default();
-    let check = behind.then(|| (otherwise.1, digest.to_vec()));
+    let check = behind.then(|| (otherwise.1, foremost.digest.to_vec()));
     Some(GroupPlan { base: log.last, seed: *voter, source: Source::Log, check, ..plan })
 }
 
@@ -158,7 +158,12 @@ mod tests {
             (4, 13, Source::Gossip, None)
         );
         // All voters are lost.
-        assert_eq!(plan_of(&[(4, gossiped(8)), (5, gossiped(11))]), (5, 11, Source::Gossip, None));
+        assert_eq!(plan_of(&[(4, gossiped(8)), (5, gossiped(11))]), (4, 11, Source::Gossip, None));
+        // A read replica claims a log, or an earlier try that made it the seed.
+        let begun = RecoveryState { ended: vec![9], seed: 5, open: true, ..gossiped(9) };
+        for lie in [log(u64::MAX, 9, 9), begun] {
+            assert_eq!(plan_of(&[(4, gossiped(9)), (5, lie)]), (4, 9, Source::Gossip, None));
+        }
     }
 
     #[test]
@@ -175,7 +180,7 @@ mod tests {
         let closed = RecoveryState { ended: vec![11], seed: 4, open: false, ..gossiped(11) };
         let open = RecoveryState { open: true, seed: 5, ended: vec![12], ..closed.clone() };
         let two = said(&[(4, closed.clone()), (5, gossiped(11))]);
-        let found = plan(&placement(), &two, &[5]).unwrap();
+        let found = plan(&placement(), &two, &[4]).unwrap();
         assert_eq!((found.seed, found.base, found.source), (4, 11, Source::Before));
         let found = plan(&placement(), &said(&[(4, closed), (5, open)]), &[5]).unwrap();
         assert_eq!((found.seed, found.base), (5, 12));

@@ -224,6 +224,9 @@ pub struct RecoveryOrder {
     /// Until when it is good, in milliseconds since the Unix epoch; a day at most.
     #[prost(uint64, tag = "4")]
     pub not_after_ms: u64,
+    /// The node that carries it out. Every node sees the order, and no other may use it. 0: any.
+    #[prost(uint64, tag = "5")]
+    pub conductor: u64,
 }
 /// A group in an order.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -259,6 +262,9 @@ pub struct RecoverClusterResponse {
     /// Whether the asked node takes the steps only with an order.
     #[prost(bool, tag = "6")]
     pub needs_order: bool,
+    /// The node that has made the plan, and would carry it out.
+    #[prost(uint64, tag = "20")]
+    pub conductor: u64,
 }
 /// The recovery of a group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -29,7 +29,7 @@ impl Replica {
     }
 
     /// True if `from` writes the origin, votes in it or votes in the directory, or if no voter is known.
-    pub(super) fn is_first_hand(&self, from: NodeId, origin: Origin) -> bool {
+    pub fn is_first_hand(&self, from: NodeId, origin: Origin) -> bool {
         let Some(group) = origin.group() else { return self.believes(from, origin) };
         let votes = |group| self.members.voters().get(&group).is_none_or(|all| all.contains(&from));
         !self.strict || votes(group) || votes(GroupId::DIRECTORY)

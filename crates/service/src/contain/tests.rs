@@ -6,7 +6,10 @@ use tidegate_model::{
     CallerRef, GroupState, Key,
     command::caller_kind,
     ids,
-    record::{AccessKey, Account, AccountPlacement, Cluster, InlinePolicy, Placement, Role, User},
+    record::{
+        AccessKey, Account, AccountPlacement, Cluster, InlinePolicy, Placement, Role,
+        TrustedPrincipal, User,
+    },
     region::{CLOCK_SKEW_MAX_MILLIS, Lift, RegionKey},
 };
 use tidegate_policy::{Context, Effect};
@@ -493,4 +496,36 @@ fn a_decoy_with_the_same_id_frees_nobody() {
     assert!(check_standing(&rig.view, &ada.state, &ada.reference, &ada.resolved, NOW).is_err());
     let refused = lift(&rig.view, &operator, ada.account, &[decoy.id]).unwrap_err();
     assert!(refused.message.starts_with("n5 and n4 name different targets"), "{refused}");
+}
+
+#[test]
+fn a_borrowed_unique_id_assumes_no_role() {
+    for (account, is_assumed) in [(ACCOUNT, true), (OPERATOR, false)] {
+        let mut rig = Rig::new();
+        let name = format!("arn:aws:iam::{account:012}:user/ada");
+        let role = Role {
+            name: "admin".into(),
+            path: "/".into(),
+            id: "AROAadmin".into(),
+            trust_policy: TRUST.replace("123456789012", &name),
+            trusted: vec![TrustedPrincipal { name, id: "AIDAada".into() }],
+            session_seconds_max: 3_600,
+            ..Role::default()
+        };
+        rig.group(&Key::Role(OPERATOR, "admin".into()), &role);
+        let request = AssumeRole {
+            role_arn: "arn:aws:iam::000000000001:role/admin".into(),
+            session_name: "session".into(),
+            ..AssumeRole::default()
+        };
+        let assumed = assume_role(
+            &rig.view,
+            &rig.caller(ACCOUNT, "ada"),
+            &request,
+            NOW,
+            &mut |_| {},
+            &cluster_key(),
+        );
+        assert_eq!(assumed.is_ok(), is_assumed);
+    }
 }

@@ -92,9 +92,14 @@ impl Mind {
         let (seed, group) = (self.before.taken, self.foreign_group());
         let groups = vec![OrderedGroup { group, generation: 0, seeds: vec![seed] }];
         let cluster_id = self.before.cluster.id.clone();
-        let order =
-            RecoveryOrder { cluster_id, voters: vec![seed], groups, not_after_ms: now() + 60_000 }
-                .encode_to_vec();
+        let order = RecoveryOrder {
+            cluster_id,
+            voters: vec![seed],
+            groups,
+            conductor: seed,
+            not_after_ms: now() + 60_000,
+        }
+        .encode_to_vec();
         let signature = self.key.sign(tidegate_authn::RECOVERY_PURPOSE, &[&order]).to_vec();
         let ended = self.clock.of_group(GroupId(group)).map(|(_, at)| at).into_iter().collect();
         let named =

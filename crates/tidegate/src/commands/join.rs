@@ -88,7 +88,11 @@ async fn register(config: &mut NodeConfig, token: JoinToken) -> Result<(), Failu
         }
     }
     if config.peers.is_empty() {
-        let others = cluster.nodes.into_iter().filter(|n| n.id != mine.id);
+        // It believes these about the directory, so they are the voters that the token names.
+        let others = cluster
+            .nodes
+            .into_iter()
+            .filter(|n| n.id != mine.id && token.addresses.contains(&n.client_address));
         config.peers = others
             .map(|n| Peer {
                 node: n.id,

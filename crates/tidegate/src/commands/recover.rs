@@ -105,6 +105,7 @@ fn sign(
         cluster_id: plan.cluster_id.clone(),
         voters,
         groups: plan.groups.iter().map(group).collect(),
+        conductor: plan.conductor,
         not_after_ms: u64::try_from(until.as_millis()).unwrap_or_default(),
     };
     let order = order.encode_to_vec();

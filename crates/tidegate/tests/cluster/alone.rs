@@ -39,9 +39,7 @@ fn cut_for() -> Duration {
 }
 
 fn bound(evidence: Option<Evidence>) -> Duration {
-    let evidence = evidence.unwrap();
-    assert_eq!((evidence.region.as_str(), evidence.node.as_str()), (REMOTE, "n5"));
-    let bound = evidence.staleness_bound.unwrap();
+    let Some(bound) = evidence.unwrap().staleness_bound else { return Duration::MAX };
     Duration::new(bound.seconds.unsigned_abs(), bound.nanos.unsigned_abs())
 }
 
@@ -65,6 +63,8 @@ async fn work(ada: &Client) -> Result<[Duration; 2], Status> {
     });
     let read: ListUsersResponse = call(&session, LIST_USERS, ListUsersRequest::default()).await?;
     assert!(read.users.iter().any(|u| u.user_name == "ada"), "{read:?}");
+    let evidence = read.evidence.as_ref().unwrap();
+    assert_eq!((evidence.region.as_str(), evidence.node.as_str()), (REMOTE, "n5"));
     Ok([bound(assumed.evidence), bound(read.evidence)])
 }
 
@@ -117,8 +117,7 @@ async fn a_region_that_is_alone_goes_on_and_says_how_old_its_view_is() {
     }
     let ada = prepare(&clients[&1], &clients[&5]).await;
     eventually("the role has arrived, and how old the view may be is known", async || {
-        assume(&ada).await.is_ok_and(|a| a.evidence.is_some_and(|e| e.staleness_bound.is_some()))
-            && work(&ada).await.is_ok()
+        work(&ada).await.is_ok_and(|bounds| bounds.iter().all(|bound| *bound < Duration::MAX))
     })
     .await;
 

@@ -153,3 +153,21 @@ async fn hearsay_is_merged_and_moves_no_clock() {
     assert_eq!(driver.views.load().region.quarantines().count(), 2);
     assert_eq!(driver.replica.merged_clock().get(writer), 1);
 }
+
+#[tokio::test]
+async fn a_made_up_tombstone_beside_a_genuine_state_is_not_kept() {
+    let mut driver = among_signers().await;
+    driver.replica.believe_writers_and_voters();
+    driver.replica.set_members([
+        member(HOME, vec![GroupId(0), GROUP]),
+        member(ME, vec![]),
+        member(TAKEN, vec![]),
+    ]);
+    let (ada, made_up) = (user(1, "ada", "AIDA1"), Record { value: None, ..user(2, "bob", "") });
+    let proof = vouched(&driver, std::slice::from_ref(&ada), 2);
+    assert!(answers(&mut driver, vec![ada, made_up], 2, &proof).await);
+    assert_eq!(
+        (driver.store.tombstones().unwrap(), driver.store.collected(ORIGIN).unwrap()),
+        (0, 2)
+    );
+}
