@@ -370,11 +370,38 @@ async fn learn(core: &Core) -> Result<(), NotYet> {
     Ok(())
 }
 
+/// True once every group was fresh here. A group with voters of its own holds up only its own accounts:
+/// one node that was taken, or one lost region, must not keep this node from serving all others.
+fn has_heard_all(core: &Core, view: &View) -> bool {
+    let (fresh, now) = (core.gossip.freshness.load(), core.platform.monotonic());
+    let serves = !core.admissions.lacks();
+    let is_unheard = |placement: &&Placement| {
+        let group = GroupId(placement.group);
+        (!serves || view.unheard.contains(&group))
+            && oldest(&fresh, now, &[group]).is_none_or(|age| age > FRESH)
+    };
+    let waiting = || view.directory.placements().filter(is_unheard);
+    if !serves
+        && waiting()
+            .flat_map(Placement::speakers)
+            .any(|node| view.directory.votes(node, GroupId::DIRECTORY))
+    {
+        return false;
+    }
+    let unheard = waiting().map(|placement| GroupId(placement.group)).collect();
+    if view.unheard != unheard {
+        core.views.publish(|view| view.unheard = unheard);
+    }
+    let is_done = waiting().next().is_none();
+    if !is_done {
+        core.admissions.lacks.store(false, Ordering::Release);
+    }
+    is_done
+}
+
 /// Ends the doubt once the store has what it lacked.
 async fn catch_up(core: &Core, view: &View) -> Result<(), NotYet> {
-    let groups: Vec<GroupId> = view.directory.placements().map(|p| GroupId(p.group)).collect();
-    let age = oldest(&core.gossip.freshness.load(), core.platform.monotonic(), &groups);
-    if core.admissions.lacks() && age.is_none_or(|age| age > FRESH) {
+    if core.admissions.row.read().copied && !has_heard_all(core, view) {
         return Err(NotYet::Behind);
     }
     marks::go_on(core).await?;

@@ -50,8 +50,6 @@ enum NotYet {
     Call(#[from] CallError),
     #[error("the store can't be read or written")]
     Store(#[from] StoreError),
-    #[error("the peer has not all that was handed over")]
-    Short,
     #[error("this node was taken out for good")]
     Removed,
 }
@@ -174,8 +172,12 @@ fn of_nodes(clock: &Clock) -> Clock {
     clock.iter().filter(|(origin, _)| origin.group().is_none()).collect()
 }
 
-/// Frames of what nodes wrote, each behind what a peer has: some of them.
-fn frames(store: &NodeStore, own: &Clock, has: &Clock) -> Result<Vec<bytes::Bytes>, StoreError> {
+/// Frames of what nodes wrote, each behind what a peer has: some of them. Moves `has` behind them.
+fn frames(
+    store: &NodeStore,
+    own: &Clock,
+    has: &mut Clock,
+) -> Result<Vec<bytes::Bytes>, StoreError> {
     let mut frames = Vec::new();
     for (origin, upto) in own.iter() {
         let mut after = has.get(origin);
@@ -189,7 +191,9 @@ fn frames(store: &NodeStore, own: &Clock, has: &Clock) -> Result<Vec<bytes::Byte
                 trace: None,
                 proof: None,
             };
-            after = page.upto;
+            // A sweep may have dropped the origin meanwhile.
+            after = if page.more { page.upto } else { upto };
+            has.advance(origin, after);
             frames.push(Message::Push { frame, hops: 1 }.encode());
         }
     }
@@ -216,14 +220,9 @@ async fn begin_anew(
     let own = of_nodes(&store.clock()?);
     let mut has = read(positions);
     while !has.covers_clock(&own) {
-        let frames = frames(store, &own, &has)?;
-        let answer = ask(core, peer, ComeBackRequest { frames, ..request(core) }).await?;
-        let has_now = read(&answer.positions);
-        let moved = own.iter().any(|(origin, _)| has_now.get(origin) > has.get(origin));
-        has.join(&has_now);
-        if !moved {
-            return Err(NotYet::Short);
-        }
+        let frames = frames(store, &own, &mut has)?;
+        // A peer that answers has merged all of them that it ever will.
+        ask(core, peer, ComeBackRequest { frames, ..request(core) }).await?;
     }
     empty(core, store).await
 }
@@ -248,9 +247,8 @@ pub(crate) async fn answer(
         (None, Some(_)) => NodeStanding::Removed,
         (None, None) => NodeStanding::Unspecified,
     };
-    let mut positions = Clock::default();
     if standing == NodeStanding::Evicted {
-        positions = take(core, NodeId(request.node), request.frames).await?;
+        take(core, NodeId(request.node), request.frames).await?;
         // Who speaks since a recovery of the directory, a node could not verify that learns it only from whom it knows: an older build.
         let first = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
         if request.readmit && (request.learns || core.origin(GroupId::DIRECTORY) == first) {
@@ -258,7 +256,7 @@ pub(crate) async fn answer(
             standing = NodeStanding::Member;
         }
     }
-    positions.join(&of_nodes(&core.views.load().positions));
+    let positions = of_nodes(&core.views.load().positions);
     let position = |(origin, sequence): (Origin, u64)| OriginPosition {
         origin: origin.to_bytes().to_vec().into(),
         sequence,
@@ -275,10 +273,10 @@ pub(crate) async fn answer(
 }
 
 /// Takes what a node hands over, and waits until it is in the view: durable, and on its way to everybody.
-/// Gives the positions that it will never take, so that the node does not wait for them.
-async fn take(core: &Core, from: NodeId, frames: Vec<bytes::Bytes>) -> Result<Clock, Status> {
+/// It passes over what is not proven.
+async fn take(core: &Core, from: NodeId, frames: Vec<bytes::Bytes>) -> Result<(), Status> {
     let view = core.views.load();
-    let (mut reached, mut passed) = (Clock::default(), Clock::default());
+    let mut reached = Clock::default();
     for bytes in frames {
         let mut frame = match Message::decode(bytes) {
             Ok(Message::Push { frame, .. }) if frame.origin.group().is_none() => frame,
@@ -286,19 +284,19 @@ async fn take(core: &Core, from: NodeId, frames: Vec<bytes::Bytes>) -> Result<Cl
         };
         let (origin, offered) = (frame.origin, frame.upto);
         let is_taken = !view.positions.supersedes(origin)
+            && frame.after <= view.positions.get(origin).max(reached.get(origin))
             && peer_door::gossip::check_frame(core, &view, &frame).is_ok()
             && core.vouching.check_handed_over(from, &mut frame);
         if !is_taken || frame.upto < offered {
             tracing::warn!(%from, %origin, "not all that a node hands over is proven");
-            passed.advance(origin, u64::MAX);
         }
         if is_taken {
             reached.advance(origin, frame.upto);
             core.gossip.tell_urgent(Input::HandedOver(frame)).await;
         }
     }
-    let _as_far_as_it_goes = core.views.covering(&reached, ANSWER_MAX).await;
-    Ok(passed)
+    let merged = core.views.covering(&reached, ANSWER_MAX).await;
+    merged.map(drop).ok_or_else(|| Status::unavailable("what was handed over is not merged yet"))
 }
 
 async fn readmit(core: &Core, node: u64) -> Result<(), ServiceError> {

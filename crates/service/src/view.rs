@@ -26,6 +26,8 @@ pub struct View {
     pub positions: Clock,
     /// Accounts whose state here differs from that of a group's voters: while they live there, nothing is decided about them.
     pub fenced: OrdSet<(GroupId, u64)>,
+    /// Groups that this node's new store, or older copy, has not heard from yet: nothing is decided about their accounts.
+    pub unheard: OrdSet<GroupId>,
     /// When it was published: monotonic time of its node.
     pub published_at: Duration,
     /// The organization, and the cluster's id that it is made of.
@@ -97,6 +99,12 @@ impl View {
         let group = self.group_of(account)?;
         if !(self.is_whole(group) && self.is_whole(GroupId::DIRECTORY)) {
             return Err(account_not_found(account));
+        }
+        if self.unheard.contains(&group) {
+            let message = format!(
+                "this node's store is new, and no voter of the account {account} has answered it yet: ask another node"
+            );
+            return Err(ServiceError::new(Reason::AccountFenced, message));
         }
         if self.fenced.contains(&(group, account.as_u64())) {
             let message = format!(

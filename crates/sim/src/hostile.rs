@@ -218,9 +218,15 @@ pub(crate) fn run(sim: &mut Sim<'_>, cluster: &mut Cluster, seed: u64) -> Result
             distrust(&mut stage, taken, replica, random.random())?;
         }
         let served = stage.ask(name, judge::answers(before.clone(), Rc::clone(&written), is_over));
-        // Stores are swept once a second.
-        stage.pass(2_000)?;
-        let stored = judge::stores(stage.cluster, &before, is_over);
+        let end = stage.sim.elapsed() + SETTLES_WITHIN;
+        let stored = loop {
+            // Stores are swept once a second, when the distrust has arrived.
+            stage.pass(1_000)?;
+            match judge::stores(stage.cluster, &before, is_over) {
+                Err(_) if is_over && stage.sim.elapsed() < end => {}
+                stored => break stored,
+            }
+        };
         violations.extend(
             [served, stored]
                 .into_iter()

@@ -57,13 +57,14 @@ fn mistakes_of_operators_lose_nothing_or_are_named() {
 
 #[test]
 fn a_hostile_peer_sends_every_message_and_gains_nothing() {
+    // In seed 11 a voter gets a new disk while the small group's voter gives it nothing.
     let [output] = side_by_side([&[
         "--shrink",
         "0",
         "--scenario",
         "scenarios/hostile-peer.toml",
         "--seeds",
-        "0..3",
+        "9..12",
     ]]);
     let said = text(&output);
     assert!(output.status.success(), "{said}");
