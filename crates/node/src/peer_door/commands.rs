@@ -22,8 +22,14 @@ const OWN_BYTES: usize = 1_024;
 fn speaks_for_clients(core: &Core, peer: NodeId, group: GroupId) -> bool {
     let view = core.views.load();
     // Only voters of this group and of the directory hold that version back: nobody else opens the older way.
-    let versions = [group, GroupId::DIRECTORY].map(|group| upgrade::version_of(&view, group));
-    if versions.iter().all(|version| *version >= CALLS_ARE_CARRIED) {
+    // A new store has not heard of the group's version yet, so what its voters announce counts, too.
+    let knows =
+        |node| view.directory.node(node).is_some_and(|n| n.apply_version_max >= CALLS_ARE_CARRIED);
+    let is_raised = |group| {
+        upgrade::version_of(&view, group) >= CALLS_ARE_CARRIED
+            || view.directory.placement(group).is_some_and(|p| p.speakers().all(knows))
+    };
+    if is_raised(group) && is_raised(GroupId::DIRECTORY) {
         return votes(core, peer, group);
     }
     // Voters of older builds bring commands to other groups than theirs.

@@ -158,6 +158,10 @@ impl Cluster {
 
     /// Waits until the five nodes have every group at the newest apply version.
     pub(crate) async fn upgraded(&self) {
+        // An older build never gets there.
+        if tidegate().get_program() != env!("CARGO_BIN_EXE_tidegate") {
+            return;
+        }
         for node in NODES {
             eventually("every group is at the newest version", async || {
                 let client = self.client(node).await;
