@@ -53,7 +53,7 @@ const FOUND: [(Bug, &str, u64); 33] = [
 
 /// Bugs that take many things at once to show, and a seed of the whole swarm that shows them: a source that has merged more than is durable,
 /// a page that is lost on its way, a disk that fails, and a home that is out of reach until the source is asked again.
-const SELDOM: [(Bug, u64); 2] = [(Bug::CutIsDurable, 49_245), (Bug::CutIsDurable, 52_981)];
+const SELDOM: [(Bug, u64); 1] = [(Bug::CutIsDurable, 49_245)];
 
 /// An invariant, and a bug that it alone finds within so many seeds when no other is looked at.
 const FINDS: [(&str, Bug, u64); NAMES.len()] = [

@@ -75,7 +75,10 @@ impl Replica {
         {
             let trip = now.saturating_sub(sent);
             peer.trips.add(trip);
-            self.liveness.answered(now, from);
+            // Only where peers may lie: elsewhere it would hide a liveness protocol that is broken.
+            if self.strict {
+                self.liveness.answered(now, from);
+            }
             if let Some(member) = self.members.get(from) {
                 self.region_trips.entry(member.region.clone()).or_default().add(trip);
             }
