@@ -72,7 +72,7 @@ fn require(holds: bool, rule: &str) -> Result<(), Status> {
     if holds { Ok(()) } else { Err(Status::permission_denied(rule)) }
 }
 
-/// What a peer may do here, by the directory as this node knows it, or before there is one by the settings.
+/// A peer's place in the cluster. The directory says it; before there is one, the settings do.
 struct Standing {
     member: bool,
     founder: bool,
@@ -88,7 +88,7 @@ fn standing(core: &Core, view: &View, peer: NodeId) -> Standing {
     Standing { member: named || known && core.vouching.learns(), founder: false }
 }
 
-/// Whether a peer votes in a group.
+/// True if a peer votes in a group.
 fn votes(core: &Core, peer: NodeId, group: GroupId) -> bool {
     let view = core.views.load();
     match view.directory.placement(group) {

@@ -155,7 +155,7 @@ impl PeerHandler {
             while let Some(frame) = frames.message().await? {
                 let Some(Frame::Message(message)) = frame.frame else { continue };
                 cluster.check(&core)?;
-                // What nodes write waits behind nothing that groups do.
+                // Records of nodes overtake those of groups.
                 match peer_door::gossip::admit(&core, from, message)? {
                     Some(input) if urgent && input.is_urgent() => core.gossip.tell_urgent(input).await,
                     Some(input) if urgent => core.gossip.offer(input),

@@ -18,7 +18,7 @@ use crate::{core::Core, upgrade};
 /// No command of a node about itself is longer, in bytes.
 const OWN_BYTES: usize = 1_024;
 
-/// Whether a peer is trusted to have verified who the clients of a group are.
+/// True if this node believes a peer about a group's callers.
 fn speaks_for_clients(core: &Core, peer: NodeId, group: GroupId) -> bool {
     let view = core.views.load();
     // Only voters of this group and of the directory hold that version back: nobody else opens the older way.

@@ -36,7 +36,7 @@ pub(super) struct GroupPlan {
     pub(super) survivors: Vec<u64>,
     /// Where the log goes on behind what another node has: that position and the digest of the state there. The log must not contradict it.
     pub(super) check: Option<(u64, Vec<u8>)>,
-    /// Who begins it where it does: a new voter, and the most that any node has by gossip.
+    /// The seed and the base if the log contradicts it: a new voter, and the furthest position of any node.
     pub(super) otherwise: (u64, u64),
 }
 

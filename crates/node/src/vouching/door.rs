@@ -163,7 +163,7 @@ impl Vouching {
         Ok(())
     }
 
-    /// What a node writes is signed record by record; without that, as before the node had a key, the node itself and voters of the directory are believed.
+    /// Verifies each record of a node. Only the writer and voters of the directory may send unsigned ones.
     fn check_own(
         &self,
         view: &View,
