@@ -135,6 +135,8 @@ async fn a_region_that_is_alone_goes_on_and_says_how_old_its_view_is() {
         rounds += 1;
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
+    let evidence = assume(&ada).await.unwrap().evidence.unwrap();
+    assert_eq!((evidence.region.as_str(), evidence.node.as_str()), (REMOTE, "n5"));
     // What needs the home is refused by name.
     let refused = create(&clients[&5], "never").await.unwrap_err();
     assert!(["NO_QUORUM", "UNKNOWN_OUTCOME"].contains(&reason(&refused).0.as_str()), "{refused:?}");

@@ -179,6 +179,7 @@ async fn captured_headers(cluster: &Cluster, client: &Client) {
                 voter.carry(carried(address, path, &request)).await.unwrap().into_inner();
             let mut said = std::mem::take(&mut answer.headers).into_iter().chain(answer.trailers);
             let status = said.find(|h| h.name == "grpc-status").unwrap().value;
+            assert_ne!(status, "0", "a voter answered {path} with {what}");
             if !path.starts_with(OPEN) {
                 assert_eq!(status, "16", "a voter took {path} with {what}");
             }
