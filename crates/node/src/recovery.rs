@@ -72,6 +72,14 @@ pub(crate) struct Recoveries {
     rows: RwLock<BTreeMap<GroupId, Row>>,
 }
 
+/// True if a node is a distrusted voter of a group of accounts. Its signature never counts again in
+/// the directory, where it could take the distrust back.
+pub(crate) fn is_distrusted_voter(view: &View, group: GroupId, node: u64) -> bool {
+    group != GroupId::DIRECTORY
+        && view.directory.is_distrusted(node)
+        && view.directory.placement(group).is_some_and(|p| p.speakers().any(|n| n == node))
+}
+
 fn key(group: GroupId) -> Bytes {
     NodeStore::group_key(group, NAME)
 }

@@ -32,7 +32,7 @@ use crate::{
     core::Core,
     gossip::{Freshness, oldest},
     platform::Platform,
-    recovery::Recoveries,
+    recovery::{Recoveries, is_distrusted_voter, phase},
     views::Views,
 };
 
@@ -179,7 +179,14 @@ impl Vouching {
             let beside = self.beside.get()?;
             Some(beside.recoveries.seed(view, group)? == NodeId(node))
         };
-        votes || begins().unwrap_or_default()
+        votes || begins().unwrap_or_default() || self.spoke_last(view, group, node)
+    }
+
+    /// True for a distrusted voter while an operator has halted its group. Nodes stopped to hear it at
+    /// different positions, and only its signature can bring them to one base.
+    fn spoke_last(&self, view: &View, group: GroupId, node: u64) -> bool {
+        let row = self.beside.get().and_then(|beside| beside.recoveries.under_way(view, group));
+        row.is_some_and(|row| row.phase < phase::CLOSED) && is_distrusted_voter(view, group, node)
     }
 
     /// Of a node whose key nobody knows.

@@ -18,6 +18,7 @@ use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
 
 use super::{
+    is_distrusted_voter,
     order::{self, Signed},
     plan::{GroupPlan, Said, Source, branches, plan},
     steps,
@@ -126,7 +127,13 @@ async fn plans(core: &Core, survey: &Survey, voters: &[u64]) -> Vec<GroupPlan> {
     let view = core.views.load();
     let none = Said::new();
     let found = view.directory.placements().filter_map(|placement| {
-        plan(placement, survey.said.get(&placement.group).unwrap_or(&none), voters)
+        let said = survey.said.get(&placement.group).unwrap_or(&none);
+        let mut plan = plan(placement, said, voters)?;
+        // A halted node passes on and takes the last state that such a voter has signed.
+        if plan.lost_voters.iter().any(|n| is_distrusted_voter(&view, GroupId(plan.group), *n)) {
+            plan.survivors = said.keys().copied().collect();
+        }
+        Some(plan)
     });
     let found: Vec<GroupPlan> = found.collect();
     // Where only the way from here to its voters is broken, another may still reach them; each node looks once more for itself.

@@ -345,3 +345,31 @@ async fn a_cluster_that_guards_something_begins_with_a_recovery_key() {
     })
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_distrusted_voters_group_is_recovered_though_a_node_lacks_its_end() {
+    let mut cluster = Cluster::running().await;
+    cluster.upgraded().await;
+    cluster.stop(2).await;
+    let profile = cluster.path().join("profile.toml");
+    let order = |words: &[&str]| {
+        let done = tidegate()
+            .args(["--at", "n1", "--profile"])
+            .arg(&profile)
+            .args(words)
+            .output()
+            .unwrap();
+        assert!(done.status.success(), "{done:?}");
+    };
+    order(&["cluster", "add-group", "4"]);
+    let applied = "tidegate_applied_revision{group=\"5\"}";
+    eventually("n1 has some of the new group", async || cluster.metric(1, applied) > 0).await;
+    order(&["cluster", "distrust", "4", "--yes"]);
+    cluster.kill_nine(4);
+    cluster.start(2);
+    cluster.serves(2).await;
+    recovered(&cluster, 1, "1,2,3").await;
+    eventually("the group has its new voters", async || settled(&cluster, 1, &[1, 2, 3]).await)
+        .await;
+    cluster.agree(&[1, 2, 3, 5]).await;
+}
