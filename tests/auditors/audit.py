@@ -195,17 +195,17 @@ def environment(cluster: Cluster, key: dict, home: pathlib.Path) -> dict:
     }
 
 
-def run(tool: str, options: str, env: dict) -> None:
+def run(tool: str, options: str, env: dict, service: str = "iam") -> None:
     program = pathlib.Path(sys.argv[2], tool, "bin", tool).absolute()
-    words = [program, "aws", "--services", "iam", *options.split()]
+    words = [program, "aws", "--services", service, *options.split()]
     done = subprocess.run(words, env=env, cwd=env["HOME"], capture_output=True, text=True)
     assert done.returncode == 0, done.stdout + done.stderr
 
 
-def prowler(env: dict) -> tuple[set, set]:
+def prowler(env: dict, service: str = "iam") -> tuple[set, set]:
     """Returns the checks that judged something, and those that failed."""
     region = env["AWS_DEFAULT_REGION"]
-    run("prowler", f"-f {region} -M csv -o . -F report -b --ignore-exit-code-3", env)
+    run("prowler", f"-f {region} -M csv -o . -F report -b --ignore-exit-code-3", env, service)
     with open(f"{env['HOME']}/report.csv", newline="") as report:
         rows = list(csv.DictReader(report, delimiter=";"))
     failed = {row["CHECK_ID"] for row in rows if row["STATUS"] == "FAIL"}

@@ -19,7 +19,7 @@ from e2e import Signer, generate
 from google.protobuf import json_format, message_factory
 
 # The services that clients call. Only nodes speak `peer`.
-AREAS = ("iam", "sts", "decision", "region", "propagation", "membership", "cluster", "workload")
+AREAS = ("iam", "sts", "decision", "region", "propagation", "membership", "cluster", "workload", "audit")
 # AWS's sentence. It names no resource where there is only `*`, and AssumeRole gives no reason.
 DENIED = re.compile(r"is not authorized to perform: (\S+)(?: on resource: (\S+))?(.*)", re.DOTALL)
 TOKEN = "x-tidegate-token"

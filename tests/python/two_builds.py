@@ -1,6 +1,6 @@
 """Compares the speed of two builds, in turns over five rounds.
 
-Usage: two_builds.py BENCH OLD NEW. BENCH is the program `bench`, OLD and NEW are release builds of
+Usage: two_builds.py BENCH OLD NEW [SECONDS [RUN...]]. BENCH is the program `bench`, OLD and NEW are release builds of
 `tidegate`. It ends with exit code 1 where the median ratio of new to old is below 0.95.
 """
 
@@ -11,6 +11,7 @@ import subprocess
 import sys
 
 ROUNDS, RATIO_MIN = 5, 0.95
+SECONDS = sys.argv[4] if len(sys.argv) > 4 else "2"
 RUNS = {
     "decisions": "grpc",
     "writes of the root user": "writes --alone",
@@ -32,16 +33,18 @@ def rates(bench: str, program: str, words: str) -> dict[str, float]:
     """Runs one round, and gives the calls a second of each row."""
     if words == "urgent":
         return arrivals(bench, program)
-    command = [bench, "--binary", program, *words.split(), "--rounds", "1", "--seconds", "2"]
+    command = [bench, "--binary", program, *words.split(), "--rounds", "1", "--seconds", SECONDS]
     table = subprocess.run(command, check=True, stdout=subprocess.PIPE, text=True).stdout
     return {row: float(rate) for row, rate in re.findall(r"^\| (.+?) \| (\d+) ", table, re.M)}
 
 
 def main() -> None:
-    bench, old, new = sys.argv[1:]
+    bench, old, new = sys.argv[1:4]
     ratios = collections.defaultdict(list)
     for turn in range(ROUNDS):
         for name, words in RUNS.items():
+            if sys.argv[5:] and name.split()[0] not in sys.argv[5:]:
+                continue
             order = (new, old) if turn % 2 else (old, new)
             measured = {program: rates(bench, program, words) for program in order}
             for row, rate in measured[new].items():

@@ -17,7 +17,8 @@ use prost::Message;
 const WRITE: &str = "TIDEGATE_GENERATE";
 
 /// Messages that no log may show. They hold signatures, new secrets, and keys to sign with.
-const SECRET: [&str; 8] = [
+const SECRET: [&str; 9] = [
+    ".tidegate.audit.v1.CreateSinkRequest",
     ".tidegate.iam.v1.ImportHardwareTokenRequest",
     ".tidegate.peer.v1.Header",
     ".tidegate.peer.v1.CarriedCall",

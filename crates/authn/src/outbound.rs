@@ -107,20 +107,33 @@ impl TokenKey {
         let header = json!({ "alg": self.algorithm.name(), "kid": key_id, "typ": "JWT" });
         let part = |value: &Value| URL_SAFE_NO_PAD.encode(value.to_string());
         let signed = format!("{}.{}", part(&header), part(claims));
+        Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(self.sign_bytes(signed.as_bytes())?)))
+    }
+
+    /// The public key: PKCS #1 for RSA, an uncompressed point for ECDSA.
+    pub fn public_key(&self) -> &[u8] {
+        match &self.pair {
+            Pair::Rsa(pair) => pair.public_key().as_ref(),
+            Pair::Ecdsa(pair) => pair.public_key().as_ref(),
+        }
+    }
+
+    /// The bare signature of a message.
+    pub fn sign_bytes(&self, message: &[u8]) -> Result<Vec<u8>, SigningError> {
         let random = SystemRandom::new();
         let signature = match &self.pair {
             Pair::Rsa(pair) => {
                 let mut signature = vec![0; pair.public_modulus_len()];
-                pair.sign(&RSA_PKCS1_SHA256, &random, signed.as_bytes(), &mut signature)
+                pair.sign(&RSA_PKCS1_SHA256, &random, message, &mut signature)
                     .map_err(|_| SigningError)?;
                 signature
             }
             Pair::Ecdsa(pair) => {
-                let signature = pair.sign(&random, signed.as_bytes()).map_err(|_| SigningError)?;
+                let signature = pair.sign(&random, message).map_err(|_| SigningError)?;
                 signature.as_ref().to_vec()
             }
         };
-        Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
+        Ok(signature)
     }
 }
 

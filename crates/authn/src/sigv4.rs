@@ -292,6 +292,30 @@ fn of_canonical(canonical: &str, amz_date: &str, region: &str, service: &str) ->
     )
 }
 
+/// The value of `authorization` for a `PutObject` of S3. `headers` are ordered by name, and hold
+/// `host`, `x-amz-content-sha256` and `x-amz-date`. The path needs no encoding.
+pub fn sign_put(
+    access_key_id: &str,
+    secret: &Secret,
+    region: &str,
+    path: &str,
+    headers: &[(&str, &str)],
+) -> String {
+    let header =
+        |wanted: &str| headers.iter().find(|(name, _)| *name == wanted).map_or("", |h| h.1);
+    let (amz_date, hash) = (header("x-amz-date"), header("x-amz-content-sha256"));
+    let lines: String = headers.iter().flat_map(|(name, value)| [name, ":", value, "\n"]).collect();
+    let names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
+    let signed =
+        of_canonical(&format!("PUT\n{path}\n\n{lines}\n{names}\n{hash}"), amz_date, region, "s3");
+    let date = amz_date.get(..8).unwrap_or_default();
+    let signature =
+        hex::encode(hmac::sign(&SigningKey::of(secret, date, region, "s3").0, signed.as_bytes()));
+    format!(
+        "{ALGORITHM} Credential={access_key_id}/{date}/{region}/s3/aws4_request, SignedHeaders={names}, Signature={signature}"
+    )
+}
+
 /// The value of `authorization` for a call. `headers` are the signed ones, ordered by name.
 pub fn sign(
     key: &SigningKey,
@@ -366,6 +390,11 @@ impl Presented {
     /// signer can make another for it.
     pub fn signature_id(&self) -> String {
         hex::encode(self.signature)
+    }
+
+    /// True if the signature covers a header, named in lower case.
+    pub fn signs(&self, header: &str) -> bool {
+        self.signed_headers.split(';').any(|name| name == header)
     }
 
     /// Whether the payload itself is signed.

@@ -21,6 +21,7 @@
 //!
 //! Where the generated gRPC clients do the talking, [`Client::sign`] makes the requests that they send.
 
+mod audit;
 mod call;
 mod decision;
 mod error;

@@ -1,7 +1,9 @@
 //! Every call that has one answer, as a type: its path, its answer, and the names under which both sides remember it.
 
 use prost::Message;
-use tidegate_proto::{cluster, decision, iam, membership, propagation, region, sts, workload};
+use tidegate_proto::{
+    audit, cluster, decision, iam, membership, propagation, region, sts, workload,
+};
 
 /// A request that [`Client::send`](crate::Client::send) makes.
 pub trait Operation: Message + Clone {
@@ -56,6 +58,11 @@ macro_rules! operations {
 }
 
 operations! {
+    plain "tidegate.audit.v1.AuditService" audit LookupEvents LookupEventsRequest LookupEventsResponse;
+    plain "tidegate.audit.v1.AuditService" audit ListDigests ListDigestsRequest ListDigestsResponse;
+    plain "tidegate.audit.v1.AuditService" audit ListSinks ListSinksRequest ListSinksResponse;
+    change "tidegate.audit.v1.AuditService" audit CreateSink CreateSinkRequest CreateSinkResponse;
+    change "tidegate.audit.v1.AuditService" audit DeleteSink DeleteSinkRequest DeleteSinkResponse;
     change "tidegate.iam.v1.AccountService" iam CreateAccount CreateAccountRequest CreateAccountResponse;
     change "tidegate.iam.v1.AccountService" iam DeleteAccount DeleteAccountRequest DeleteAccountResponse;
     read "tidegate.iam.v1.AccountService" iam ListQuotas ListQuotasRequest ListQuotasResponse;

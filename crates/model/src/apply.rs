@@ -519,6 +519,7 @@ impl Command {
                     r.id.clear();
                     match &mut r.body {
                         Some(Body::LoginProfile(login)) => login.hash.clear(),
+                        Some(Body::AuditSink(sink)) => sink.sealed.clear(),
                         Some(Body::ServiceCredential(credential)) => credential.hash.clear(),
                         Some(Body::Instance(instance)) => {
                             instance.secret_hash.clear();

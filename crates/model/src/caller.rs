@@ -1,5 +1,6 @@
 //! Who asks: from a reference in the log to an identity with its policies.
 
+mod administrator;
 mod session;
 
 use core::sync::atomic::{AtomicU32, Ordering};

@@ -392,6 +392,8 @@ commands! {
         trace: String = (string, tag = "5");
         /// The same as [`Circumstances`], in the place of `context`.
         circumstances: Bytes = (bytes = "bytes", tag = "6");
+        /// The call's event for the audit trail. No state depends on it, so older builds pass over it.
+        audit: Bytes = (bytes = "bytes", tag = "7");
         /// What to do.
         command: Option<Command> = (oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, 140, 141, 150, 180, 181, 182, 183, 200");
     }

@@ -118,10 +118,21 @@ impl Need {
         organization: Option<&Organization>,
         tell: impl FnOnce(&Request<'_>, &Decision, String) -> R,
     ) -> Option<Result<R, tidegate_policy::ActionError>> {
-        let action = match Action::parse(&self.action) {
-            Ok(action) => action,
-            Err(error) => return Some(Err(error)),
+        let refusal = |request: &Request<'_>, decision: &Decision| {
+            decision.denied_sentence(request).map(|sentence| tell(request, decision, sentence))
         };
+        self.decide(caller, circumstances, organization, refusal).transpose()
+    }
+
+    /// The same for a reader of every decision, also of an allow.
+    pub fn decide<R>(
+        &self,
+        caller: &Resolved,
+        circumstances: &Context,
+        organization: Option<&Organization>,
+        read: impl FnOnce(&Request<'_>, &Decision) -> R,
+    ) -> Result<R, tidegate_policy::ActionError> {
+        let action = Action::parse(&self.action)?;
         let mut context = self.context(circumstances);
         if let Some(organization) = organization {
             // All accounts of a cluster are of one organization.
@@ -132,9 +143,7 @@ impl Need {
             organization,
             ..Request::new(&caller.principal, &action, self.resource(), &context)
         };
-        let decision = caller.authorize(&request);
-        let sentence = decision.denied_sentence(&request)?;
-        Some(Ok(tell(&request, &decision, sentence)))
+        Ok(read(&request, &caller.authorize(&request)))
     }
 }
 

@@ -55,6 +55,8 @@ pub enum ResourceKind {
     Instance = 65,
     /// A virtual MFA device or a hardware token.
     MfaDevice = 40,
+    /// A place that gets the account's audit records.
+    AuditSink = 70,
 }
 
 /// What AWS says of a kind: its name in errors, the word in ARNs, quota and its name.
@@ -84,6 +86,7 @@ impl ResourceKind {
         Self::CredentialReport,
         Self::Instance,
         Self::MfaDevice,
+        Self::AuditSink,
     ];
 
     /// The kind with this number.
@@ -133,6 +136,7 @@ impl ResourceKind {
             Self::TokenPreferences => {
                 row("Token Preferences", "", ("TokenPreferencesPerAccount", 1))
             }
+            Self::AuditSink => row("Sink", "", ("SinksPerAccount", 5)),
             Self::Instance => row("Instance", "instance", ("InstancesPerAccount", 10_000)),
             Self::MfaDevice => {
                 row("VirtualMFADevice", "mfa", ("VirtualMFADevicesPerAccount", 5_000))
@@ -160,6 +164,7 @@ impl ResourceKind {
             | Self::AccessReport
             | Self::AccountProperties
             | Self::TokenPreferences
+            | Self::AuditSink
             | Self::CredentialReport => "*".to_owned(),
             Self::SigningCertificate | Self::SshPublicKey | Self::ServiceCredential => {
                 held::holder_arn(account, name)
@@ -202,7 +207,7 @@ messages! {
         /// Its tags.
         tags: Vec<Tag> = (message, repeated, tag = "5");
         /// What it is.
-        body: Option<Body> = (oneof = "Body", tags = "16, 17, 18, 19, 20, 21, 40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 120");
+        body: Option<Body> = (oneof = "Body", tags = "16, 17, 18, 19, 20, 21, 40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 120");
         /// Of what gives credentials: by whom the present secret came to be, as [`crate::record::AccessKey::makers`].
         makers: Vec<String> = (string, repeated, tag = "190");
     }
@@ -273,6 +278,15 @@ messages! {
         /// The unique id of its instance profile or role: what is made anew under the same name is another. Empty in what was registered
         /// before [`crate::version::FOUND_ENTITIES`], and in a command.
         entity: String = (string, tag = "190");
+    }
+    /// See [`ResourceKind::AuditSink`].
+    AuditSink {
+        /// `s3` or `webhook`.
+        kind: String = (string, tag = "1");
+        /// The host that it sends to.
+        host: String = (string, tag = "2");
+        /// All of its settings, sealed for its id. The path of a webhook is a secret, too.
+        sealed: Vec<u8> = (bytes = "vec", tag = "3");
     }
     /// Changes one resource.
     ChangeResource {
@@ -359,6 +373,9 @@ pub enum Body {
     /// See [`MfaDevice`].
     #[prost(message, tag = "40")]
     MfaDevice(MfaDevice),
+    /// See [`AuditSink`].
+    #[prost(message, tag = "70")]
+    AuditSink(AuditSink),
 }
 
 impl Body {
@@ -393,6 +410,7 @@ impl Body {
             Self::TokenPreferences(_) => ResourceKind::TokenPreferences,
             Self::CredentialReport(_) => ResourceKind::CredentialReport,
             Self::Instance(_) => ResourceKind::Instance,
+            Self::AuditSink(_) => ResourceKind::AuditSink,
             Self::MfaDevice(_) => ResourceKind::MfaDevice,
         }
     }
@@ -445,6 +463,8 @@ pub(crate) fn action_of(kind: ResourceKind, change: &Change) -> &'static str {
         (ResourceKind::LoginProfile, _) => "DeleteLoginProfile",
         (ResourceKind::Instance, Change::Create(_)) => "tidegate:RegisterInstance",
         (ResourceKind::Instance, _) => "tidegate:EndInstance",
+        (ResourceKind::AuditSink, Change::Create(_)) => "tidegate:CreateSink",
+        (ResourceKind::AuditSink, _) => "tidegate:DeleteSink",
         (ResourceKind::MfaDevice, Change::Create(_)) => "CreateVirtualMFADevice",
         (ResourceKind::MfaDevice, _) => "DeleteVirtualMFADevice",
         (kind, change) => held::action(kind, change),

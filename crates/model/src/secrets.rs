@@ -24,6 +24,8 @@ pub mod secret_kind {
     pub const MFA_DEVICE: u32 = 2;
     /// A key that an account signs tokens with.
     pub const OUTBOUND_KEY: u32 = 3;
+    /// The settings of a sink.
+    pub const AUDIT_SINK: u32 = 4;
 }
 
 /// A sealed secret as a state has it.
@@ -90,7 +92,16 @@ impl AccountState {
             owner: key.id.clone(),
             sealed: &key.sealed,
         });
-        keys.chain(devices).chain(outbound).filter(|secret| !secret.sealed.is_empty())
+        let sinks = self.resources(ResourceKind::AuditSink).filter_map(|entity| {
+            let Some(Body::AuditSink(sink)) = &entity.value.body else { return None };
+            Some(SealedSecret {
+                kind: secret_kind::AUDIT_SINK,
+                id: &entity.value.name,
+                owner: entity.value.id.clone(),
+                sealed: &sink.sealed,
+            })
+        });
+        keys.chain(devices).chain(outbound).chain(sinks).filter(|secret| !secret.sealed.is_empty())
     }
 }
 
@@ -104,7 +115,8 @@ impl Step<'_> {
             }
             match secret.kind {
                 secret_kind::ACCESS_KEY => self.reseal_access_key(secret),
-                secret_kind::MFA_DEVICE => self.reseal_device(secret),
+                secret_kind::MFA_DEVICE => self.reseal_resource(ResourceKind::MfaDevice, secret),
+                secret_kind::AUDIT_SINK => self.reseal_resource(ResourceKind::AuditSink, secret),
                 secret_kind::OUTBOUND_KEY => {
                     let mut keys = outbound.keys.iter_mut();
                     let found = keys.find(|k| k.id == secret.id && k.sealed == secret.from);
@@ -133,17 +145,18 @@ impl Step<'_> {
         }
     }
 
-    fn reseal_device(&mut self, secret: &Resealed) {
-        let Some(entity) = self.account.resource(ResourceKind::MfaDevice, &secret.id) else {
-            return;
-        };
+    fn reseal_resource(&mut self, kind: ResourceKind, secret: &Resealed) {
+        let Some(entity) = self.account.resource(kind, &secret.id) else { return };
         let mut resource = entity.value.clone();
-        if let Some(Body::MfaDevice(device)) = &mut resource.body
-            && device.sealed_seed == secret.from
-        {
-            device.sealed_seed.clone_from(&secret.sealed);
+        let sealed = match &mut resource.body {
+            Some(Body::MfaDevice(device)) => &mut device.sealed_seed,
+            Some(Body::AuditSink(sink)) => &mut sink.sealed,
+            _ => return,
+        };
+        if *sealed == secret.from {
+            sealed.clone_from(&secret.sealed);
             let name = resource.name.to_ascii_lowercase();
-            self.changes.put(Key::Resource(self.number, ResourceKind::MfaDevice, name), &resource);
+            self.changes.put(Key::Resource(self.number, kind, name), &resource);
         }
     }
 }

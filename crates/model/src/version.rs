@@ -9,7 +9,7 @@
 //! | 2 | a user carries who made it ([`crate::record::User::created_by`]) |
 //! | 3 | a node names its sealing keys ([`crate::record::Node::sealing_keys`]), and secrets are sealed anew ([`crate::secrets::Reseal`]) |
 //! | 4 | commands are checked on the entities that are found ([`FOUND_ENTITIES`]), and what was deleted does not come back under its name |
-//! | 5 | the log holds the circumstances of a call in fewer bytes ([`SHORT_ENTRIES`]), policies may say what AWS takes and older builds refused ([`WIDE_POLICIES`]), and are compared with a call as AWS was measured to do ([`MEASURED_COMPARISONS`]); MFA devices of one name may have different paths ([`PATHS_OF_DEVICES`]); the operator raises quotas ([`RAISED_QUOTAS`]); more services have roles ([`MORE_SERVICES`]); accounts import hardware tokens ([`HARDWARE_TOKENS`]); only voters speak for an account ([`VOTERS_SPEAK`]) |
+//! | 5 | the log holds the circumstances of a call in fewer bytes ([`SHORT_ENTRIES`]), policies may say what AWS takes and older builds refused ([`WIDE_POLICIES`]), and are compared with a call as AWS was measured to do ([`MEASURED_COMPARISONS`]); MFA devices of one name may have different paths ([`PATHS_OF_DEVICES`]); the operator raises quotas ([`RAISED_QUOTAS`]); more services have roles ([`MORE_SERVICES`]); accounts import hardware tokens ([`HARDWARE_TOKENS`]) and add sinks ([`AUDIT_SINKS`]); only voters speak for an account ([`VOTERS_SPEAK`]) |
 //!
 //! What a build does not know of a record it carries along ([`carry`]). New fields stand last in their message: so two builds write the
 //! same bytes, the one that knows a field and the one that carries it.
@@ -38,6 +38,8 @@ pub const SHORT_ENTRIES: u32 = 5;
 pub const WIDE_POLICIES: u32 = 5;
 /// From this version on the name of a virtual MFA device has its path in it.
 pub const PATHS_OF_DEVICES: u32 = 5;
+/// From this version on an account can add sinks for its audit records.
+pub const AUDIT_SINKS: u32 = 5;
 /// From this version on an account can import hardware tokens.
 pub const HARDWARE_TOKENS: u32 = 5;
 /// From this version on the operator can raise the quotas of an account.

@@ -5,9 +5,11 @@ mod accounting;
 mod admit;
 mod answer;
 mod call;
+mod cloudtrail;
 mod federation;
 mod handlers;
 mod headers;
+mod recorded;
 
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
 

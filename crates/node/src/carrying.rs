@@ -166,6 +166,7 @@ pub(crate) fn kept(door: Door, parts: &Parts, body: Bytes, source: Option<IpAddr
         headers: pairs(&parts.headers),
         body,
         source: source.map(|s| s.to_string()).unwrap_or_default(),
+        arrival: parts.extensions.get().cloned(),
     }
 }
 
@@ -178,6 +179,9 @@ pub(crate) fn unpacked(call: CarriedCall) -> Result<(Parts, Bytes, Option<IpAddr
         .body(())
         .map_err(|_| bad())?;
     *request.headers_mut() = header_map(call.headers).ok_or_else(bad)?;
+    if let Some(arrival) = call.arrival {
+        request.extensions_mut().insert(arrival);
+    }
     Ok((request.into_parts().0, call.body, call.source.parse().ok()))
 }
 
@@ -411,7 +415,7 @@ struct CameTo(String);
 /// this node's own would.
 pub(crate) fn as_from(parts: &mut Parts, source: Option<IpAddr>, region: Option<String>) {
     if let Some(address) = source {
-        parts.extensions.insert(PeerIdentity { node: None, address, place: None });
+        parts.extensions.insert(PeerIdentity { node: None, address, place: None, tls: "".into() });
     }
     if let Some(region) = region {
         parts.extensions.insert(CameTo(region));

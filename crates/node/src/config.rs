@@ -1,5 +1,7 @@
 //! A node's settings, as its TOML file has them. Unknown keys are errors.
 
+pub mod audit;
+
 use std::{path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
@@ -63,6 +65,9 @@ pub struct NodeConfig {
     /// Identity providers, and the cluster as one.
     #[serde(default)]
     pub federation: Federation,
+    /// The audit trail.
+    #[serde(default, skip_serializing_if = "audit::Audit::is_default")]
+    pub audit: audit::Audit,
     /// Links between regions that this node shapes from the start. Only on a cluster that was created in development mode; ignored, with
     /// an error in the log, on any other.
     #[serde(default)]
@@ -492,6 +497,7 @@ impl NodeConfig {
             return refuse("listen.proxies", &why);
         }
         self.federation.check()?;
+        self.audit.check()?;
         if !self.links.is_empty() && self.founding.as_ref().is_some_and(|f| !f.development) {
             return refuse("links", "only a cluster in development mode has them");
         }

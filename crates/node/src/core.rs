@@ -24,6 +24,7 @@ use tonic::Code;
 use crate::{
     admission::Admissions,
     attempts::Attempts,
+    audit::{self, Trail},
     carrying,
     clock::ClusterClock,
     config::NodeConfig,
@@ -76,6 +77,7 @@ pub(crate) struct Core {
     pub(crate) gossip: Gossip,
     pub(crate) region_lane: Arc<RegionLane>,
     pub(crate) uses: Uses,
+    pub(crate) trail: Trail,
     pub(crate) vouching: Arc<Vouching>,
     /// What all calls of a second have in common.
     pub(crate) moment: operations::Moment,
@@ -288,7 +290,7 @@ impl Core {
         if !system && self.group(group).is_none() && carrying::want(group) {
             return Err(carrying::elsewhere());
         }
-        let bytes = envelope.to_bytes();
+        let bytes = if system { envelope.to_bytes() } else { audit::call::entry(self, envelope)? };
         let end = self.platform.monotonic() + patience;
         let mut last = no_quorum(group);
         // Whether an earlier try may yet take effect.
@@ -305,7 +307,9 @@ impl Core {
                         self.leaders.write().insert(group, node);
                         let outcome = Outcome::decode(outcome)
                             .map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
+                        audit::call::note("position", &format_args!("{group}:{index}"));
                         let reply = outcome.into_result()?;
+                        audit::call::note("revision", &reply.revision);
                         if !system && self.gate.setting().0 == Model::Settled {
                             let made = Clock::from_iter([(self.origin(group), index)]);
                             let left = end.saturating_sub(self.platform.monotonic());

@@ -157,6 +157,22 @@ pub(crate) struct PeerIdentity {
     pub(crate) address: IpAddr,
     /// Its place among the connections of the listener. `None`: another node brought the call.
     pub(crate) place: Option<Arc<Place>>,
+    /// The TLS version and the cipher suite of a client, with a space between.
+    pub(crate) tls: Arc<str>,
+}
+
+/// Takes a client's connection, and names its version and cipher suite as `CloudTrail` does.
+async fn secured(
+    acceptor: &tokio_rustls::TlsAcceptor,
+    io: BoxedIo,
+    details: &mut String,
+) -> io::Result<BoxedIo> {
+    let stream = acceptor.accept(io).await?;
+    if let Some(suite) = stream.get_ref().1.negotiated_cipher_suite() {
+        let version = if suite.tls13().is_some() { "TLSv1.3" } else { "TLSv1.2" };
+        *details = format!("{version} {:?}", suite.suite()).replace("TLS13_", "TLS_");
+    }
+    Ok(Box::new(stream))
 }
 
 /// An accepted connection as tonic wants it.
@@ -273,18 +289,22 @@ impl Greeting {
             address = proxy::client(&mut io).await?.unwrap_or(address);
             place.comes_from(address);
         }
+        let mut details = String::new();
         let (io, node) = match self {
             Self::Peers(tls) => {
                 let (io, node) = tls.accept_peer(io).await?;
                 place.belongs_to(node.0);
                 (io, Some(node))
             }
-            Self::Clients(tls) => (Box::new(tls.clients.accept(io).await?) as BoxedIo, None),
-            Self::Aws(tls) => (Box::new(tls.aws.accept(io).await?) as BoxedIo, None),
+            Self::Clients(tls) => (secured(&tls.clients, io, &mut details).await?, None),
+            Self::Aws(tls) => (secured(&tls.aws, io, &mut details).await?, None),
             Self::KnownPeers(platform) => (io, platform.node_at(address)),
             Self::Plain => (io, None),
         };
-        Ok(Accepted { io, identity: PeerIdentity { node, address, place: Some(place) } })
+        Ok(Accepted {
+            io,
+            identity: PeerIdentity { node, address, place: Some(place), tls: details.into() },
+        })
     }
 }
 

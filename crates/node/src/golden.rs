@@ -73,6 +73,10 @@ fn golden_messages_of_peers_are_read_and_written_unchanged() {
         Form::message::<peer::AccountDigestsRequest>(),
         Form::message::<peer::AccountDigestsResponse>(),
         Form::message::<peer::AccountDigest>(),
+        Form::message::<peer::Arrival>(),
+        Form::message::<peer::BlockPlace>(),
+        Form::message::<peer::PullTrailRequest>(),
+        Form::message::<peer::PullTrailResponse>(),
     ];
     let folder = Path::new(env!("CARGO_MANIFEST_DIR"));
     let protocol = folder.join("../../proto/tidegate/peer/v1/peer.proto");

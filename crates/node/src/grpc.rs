@@ -2,6 +2,7 @@
 
 #![expect(clippy::unused_async, reason = "the methods of a service are all asynchronous")]
 
+mod audit;
 mod auth;
 mod backup;
 mod cluster;
@@ -12,6 +13,7 @@ mod membership;
 mod methods;
 mod peer;
 mod propagation;
+mod recorded;
 mod region;
 mod status;
 mod sts;
@@ -24,6 +26,7 @@ use futures::Stream;
 use tidegate_model::record::node_state;
 use tidegate_proto::{
     FILE_DESCRIPTORS,
+    audit::v1::audit_service_server::AuditServiceServer,
     cluster::v1::cluster_service_server::ClusterServiceServer,
     decision::v1::decision_service_server::DecisionServiceServer,
     iam::v1::{account_service_server::AccountServiceServer, iam_service_server::IamServiceServer},
@@ -44,6 +47,7 @@ use tonic::{
     transport::Server,
 };
 
+pub(crate) use self::recorded::prepare;
 use crate::{
     certificates::Seldom,
     core::Core,
@@ -119,6 +123,7 @@ fn services(core: &Arc<Core>) -> Routes {
             IamServiceServer::new(iam::IamHandler(Arc::clone(core)))
                 .max_decoding_message_size(limit),
         )
+        .add_service(AuditServiceServer::new(audit::AuditHandler(Arc::clone(core))))
         .add_service(StsServiceServer::new(sts::StsHandler(Arc::clone(core))))
         .add_service(
             DecisionServiceServer::new(decision::DecisionHandler(Arc::clone(core)))

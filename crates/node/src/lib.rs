@@ -5,6 +5,7 @@
 
 mod admission;
 mod attempts;
+mod audit;
 mod aws;
 pub mod backup;
 mod carrying;

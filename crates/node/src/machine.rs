@@ -17,6 +17,7 @@ use tidegate_replica::{Clock, Dot, Frame, GroupId, Message, Origin, Record, Repl
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
+    audit::pending::Applying,
     gossip::{Gossip, Input},
     platform::Platform,
     telemetry::metrics::{GroupLabel, Metrics},
@@ -395,6 +396,7 @@ impl Machine for GroupMachine {
         let origin = self.origin;
         let (mut responses, mut frames) = (Vec::with_capacity(entries.len()), Vec::new());
         let (mut records, mut local) = (Vec::new(), Vec::new());
+        let mut events = Applying::default();
         for Committed { at, payload } in entries {
             let envelope = payload.as_ref().map(Envelope::from_bytes).transpose();
             // An envelope that can't be read changes nothing, and is refused in the same way at every voter.
@@ -404,6 +406,7 @@ impl Machine for GroupMachine {
                 continue;
             };
             let applied = self.applied(&mut inner.state, *at, &envelope, &records)?;
+            events.add(&envelope.audit, (self.group, at.index), &applied.outcome);
             responses.push(applied.outcome.encode_to_vec().into());
             let trace = (!envelope.trace.is_empty()).then_some(envelope.trace);
             add_to(&mut frames, origin, at.index, &applied.records, trace);
@@ -416,6 +419,7 @@ impl Machine for GroupMachine {
         self.vouching.remember(self.group, states);
         self.collect(&mut inner, &records, &mut batch)?;
         self.local(local, &mut batch);
+        events.write(&mut batch, self.platform.real_wall().0);
         self.metrics.committed_records.inc_by(records.len() as u64);
         inner.step = Some(Step { frames, digest: self.digests.of([self.group]), began });
         Ok(Applied { responses, batch })

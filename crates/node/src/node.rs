@@ -24,6 +24,7 @@ use tokio::{sync::watch, task::JoinHandle};
 use crate::{
     admission::{self, Admissions},
     attempts::Attempts,
+    audit::{self, Trail, writer::Writer},
     aws, backup, certificates,
     clock::ClusterClock,
     collection::Collection,
@@ -77,6 +78,7 @@ const FINISH_MAX: Duration = Duration::from_secs(3);
 pub struct Node {
     core: Arc<Core>,
     committer: Committer,
+    writer: Arc<Mutex<Writer>>,
     tasks: Vec<JoinHandle<()>>,
     /// Clients are served by these, until `close` says otherwise.
     doors: Vec<JoinHandle<()>>,
@@ -275,6 +277,7 @@ impl Node {
         let region_lane = Arc::new(lane.await?);
         let node_key = Arc::new(vouching::signing_key(&store, platform.as_ref()).await?);
         let cluster_key = cluster_key.issuing_as(config.node, Arc::clone(&node_key));
+        let trail = Trail::open(&config, &platform, Arc::clone(&node_key))?;
         let vouching = Arc::new(Vouching::new(
             me,
             node_key,
@@ -308,6 +311,7 @@ impl Node {
             gossip,
             region_lane,
             uses: Uses::default(),
+            trail,
             vouching,
             moment: Moment::default(),
             attempts: Attempts::default(),
@@ -359,6 +363,7 @@ impl Node {
         let changes = core.views.changes();
         // Read at the first call it would hold up all others.
         let _services = catalogue::services();
+        grpc::prepare();
         warden.look().await?;
         let [served, doors] = listen(&core, tls, stopped, closed).await?;
         tasks.extend(served);
@@ -380,7 +385,11 @@ impl Node {
         tasks.push(tokio::spawn(vouching::register(Arc::clone(&core))));
         tasks.push(tokio::spawn(region::import(Arc::clone(&core))));
         tasks.push(tokio::spawn(region::tell_uses(Arc::clone(&core))));
-        Ok(Self { core, committer, tasks, doors, close, stop })
+        let writer = Arc::default();
+        tasks.push(tokio::spawn(audit::writer::run(Arc::clone(&core), Arc::clone(&writer))));
+        tasks.push(tokio::spawn(audit::pull::run(Arc::clone(&core))));
+        tasks.push(tokio::spawn(audit::sinks::run(Arc::clone(&core))));
+        Ok(Self { core, committer, writer, tasks, doors, close, stop })
     }
 
     /// Returns once the node knows its cluster and the operator's account: from then on it decides.
@@ -484,6 +493,7 @@ impl Node {
         if tokio::time::timeout(FINISH_MAX, finished).await.is_err() {
             tracing::info!("calls that are still under way are broken off");
         }
+        audit::before_stop(&self.core).await;
         self.shutdown().await;
     }
 
@@ -500,6 +510,7 @@ impl Node {
             // Its listener is free once it has ended.
             let _aborted = task.await.is_err();
         }
+        audit::writer::end(&self.core, self.writer).await;
         marks::end(&self.core).await;
         self.core.peers.set(&BTreeMap::new());
         self.core.groups.write().clear();

@@ -30,7 +30,7 @@ pub(crate) use self::{
     one_time::{CodeError, use_code},
     subject::Subject,
 };
-use crate::{carrying, core::Core, telemetry::trace, upgrade};
+use crate::{audit, carrying, core::Core, telemetry::trace, upgrade};
 
 /// Items of a page that is asked for without a size.
 const PAGE_DEFAULT: u32 = 100;
@@ -103,7 +103,7 @@ pub(crate) fn token_of(
     let mut positions =
         if moved { view.positions_of(&[GroupId::DIRECTORY]) } else { Clock::default() };
     positions.advance(core.origin(group), index);
-    core.token(&view, positions)
+    core.token(&view, positions).inspect(|token| audit::call::note("token", token))
 }
 
 /// One page of `items`, which come in order of their keys, and the token of the next.
@@ -220,6 +220,7 @@ pub(crate) async fn mutate(
         caller: Some(caller.reference),
         trace: trace::traceparent(&span).unwrap_or_default(),
         command: Some(command),
+        ..Envelope::default()
     };
     if validate_only {
         let mut state = view

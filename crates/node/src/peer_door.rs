@@ -14,11 +14,12 @@ use std::{
 
 use parking_lot::Mutex;
 use prost::Message as _;
+use tidegate_audit::{Block, Kind};
 use tidegate_proto::membership::v1::RecoveryOrder;
 use tidegate_proto::peer::v1::{
     AccountDigestsRequest, CarryRequest, ComeBackRequest, ForwardRequest, GossipRequest,
-    GrantRequest, IntroduceRequest, RaftRequest, ReadIndexRequest, RecoverRequest, RememberRequest,
-    TransferLeaderRequest,
+    GrantRequest, IntroduceRequest, PullTrailRequest, RaftRequest, ReadIndexRequest,
+    RecoverRequest, RememberRequest, TransferLeaderRequest,
 };
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
@@ -236,4 +237,31 @@ impl Row for GrantRequest {
     fn check(&self, core: &Core, _: NodeId) -> Result<(), Status> {
         check_serves_others(core)
     }
+}
+
+/// Each block of an answer passes [`admits_block`].
+impl Row for PullTrailRequest {
+    fn check(&self, _: &Core, _: NodeId) -> Result<(), Status> {
+        require(
+            self.wanted.len() <= crate::audit::pull::NAMES_MAX,
+            "it wants too many blocks at once",
+        )
+    }
+}
+
+/// True if this node takes a block of the audit trail from a peer.
+pub(crate) fn admits_block(view: &View, from: NodeId, block: &Block) -> bool {
+    let directory = &view.directory;
+    // Such a voter has judged the block when it was new. Its node may have lost its place since.
+    if directory.votes(from.0, GroupId::DIRECTORY) {
+        return true;
+    }
+    // Notes of a delivery name the keys that auditors trust.
+    let may_write =
+        block.kind() != Kind::Delivery || directory.votes(block.node, GroupId::DIRECTORY);
+    let cluster = Core::cluster_id(view);
+    let mut keys = directory.signing_keys_of(block.node);
+    may_write
+        && !directory.is_distrusted(block.node)
+        && (block.node == from.0 || keys.any(|key| block.is_signed_by(&key.public, &cluster)))
 }

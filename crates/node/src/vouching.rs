@@ -179,7 +179,7 @@ impl Vouching {
             let beside = self.beside.get()?;
             Some(beside.recoveries.seed(view, group)? == NodeId(node))
         };
-        votes || begins().unwrap_or_default() || self.spoke_last(view, group, node)
+        votes || begins().unwrap_or_default()
     }
 
     /// True for a distrusted voter while an operator has halted its group. Nodes stopped to hear it at

@@ -41,6 +41,8 @@ areas! {
     membership = "tidegate.membership.v1";
     /// Roles for workloads.
     workload = "tidegate.workload.v1";
+    /// The audit trail.
+    audit = "tidegate.audit.v1";
     /// What nodes say to each other.
     peer = "tidegate.peer.v1";
 }

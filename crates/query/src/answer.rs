@@ -50,7 +50,8 @@ fn text(xml: &mut Xml, text: &str) {
 }
 
 /// Percent-encoding of everything but RFC 3986's unreserved characters.
-fn percent_encoded(text: &str) -> String {
+/// Encodes a policy document as answers carry it.
+pub fn percent_encoded(text: &str) -> String {
     const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
     let digit = |n: u8| char::from(DIGITS.get(usize::from(n)).copied().unwrap_or(b'0'));
     let mut out = String::with_capacity(text.len() * 2);

@@ -97,6 +97,11 @@ impl Form {
         self.below.get(name)
     }
 
+    /// The parameters without a dot in their name, with their values.
+    pub fn texts(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.below.iter().filter_map(|(name, form)| Some((name.as_str(), form.value()?)))
+    }
+
     /// The value of a parameter that is nested in nothing.
     pub fn text(&self, name: &str) -> Option<&str> {
         self.get(name)?.value()

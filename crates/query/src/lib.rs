@@ -29,7 +29,7 @@ mod refusal;
 mod request;
 mod value;
 
-pub use answer::AnswerError;
+pub use answer::{AnswerError, percent_encoded};
 pub use api::{Api, DocumentedError, Operation, Service};
 pub use form::{DEPTH_MAX, FORM_BYTES_MAX, Form, FormError, PARAMETERS_MAX};
 pub use refusal::{Code, Refusal};

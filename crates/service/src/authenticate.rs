@@ -13,7 +13,9 @@ use tidegate_model::{
     region::CLOCK_SKEW_MAX_MILLIS,
     version::{FOUND_ENTITIES, VOTERS_SPEAK},
 };
-use tidegate_policy::{AccountId, Action, Arn, Context, Organization, Request, UnixMillis};
+use tidegate_policy::{
+    AccountId, Action, Arn, Context, Decision, Organization, Request, UnixMillis,
+};
 use tidegate_replica::GroupId;
 
 use crate::{Denial, Reason, ServiceError, View, check_standing, federation};
@@ -35,7 +37,12 @@ pub struct Caller {
     pub context: Context,
     /// The organization of the account: the cluster.
     pub organization: Option<Arc<Organization>>,
+    /// Hears each decision about the caller's own permissions.
+    pub witness: Option<Witness>,
 }
+
+/// Takes an action, a resource and the decision about them. The audit trail records these.
+pub type Witness = fn(&str, &str, &Decision);
 
 /// Longest session of any kind, that of a user: a day and a half.
 const SESSION_MILLIS_MAX: u64 = 36 * 3_600_000;
@@ -214,7 +221,10 @@ pub fn authenticate(
     check_standing(view, state, &reference, &resolved, now)?;
     let state = Arc::clone(state);
     let organization = view.organization();
-    Ok((Caller { reference, account, group, state, resolved, context, organization }, key))
+    Ok((
+        Caller { reference, account, group, state, resolved, context, organization, witness: None },
+        key,
+    ))
 }
 
 impl Caller {
@@ -254,15 +264,22 @@ impl Caller {
 pub fn check_needs(caller: &Caller, needs: &[Need]) -> Result<(), ServiceError> {
     for need in needs {
         need.check_root(&caller.resolved)?;
-        let refused = need.refused(
+        let refused = need.decide(
             &caller.resolved,
             &caller.context,
             caller.organization.as_deref(),
-            |request, decision, sentence| {
-                ServiceError::new(Reason::AccessDenied, sentence)
-                    .denying(Denial::new(request, decision))
+            |request, decision| {
+                if let Some(witness) = caller.witness {
+                    witness(need.action(), need.resource(), decision);
+                }
+                let sentence = decision.denied_sentence(request)?;
+                Some(
+                    ServiceError::new(Reason::AccessDenied, sentence)
+                        .denying(Denial::new(request, decision)),
+                )
             },
         );
+        let refused = refused.transpose();
         tracing::debug!(
             target: "tidegate::needs",
             caller = &*caller.resolved.principal.arn,
@@ -321,6 +338,9 @@ pub fn check_action(caller: &Caller, action: &Action, resource: &str) -> Result<
         ..Request::new(&caller.resolved.principal, action, resource, &caller.context)
     };
     let decision = caller.resolved.authorize(&request);
+    if let Some(witness) = caller.witness {
+        witness(&action.to_string(), resource, &decision);
+    }
     match decision.denied_sentence(&request) {
         Some(sentence) => Err(ServiceError::new(Reason::AccessDenied, sentence)
             .denying(Denial::new(&request, &decision))),

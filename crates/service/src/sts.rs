@@ -139,7 +139,7 @@ impl<'a> Asking<'a> {
     }
 
     /// Refuses unless the role's trust policy and, unless that names the caller itself, the caller's own policies allow the action.
-    fn check(&self, action: &str) -> Result<(), ServiceError> {
+    fn check(&self, action: &str, witness: Option<crate::Witness>) -> Result<(), ServiceError> {
         let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
         let asked = Request {
             resource_account: Some(self.role_account),
@@ -151,6 +151,9 @@ impl<'a> Asking<'a> {
         // A trust policy must allow: an identity policy alone is not enough.
         let trusted =
             decision.statements.iter().any(|s| matches!(s.policy.source(), PolicySource::Trust(_)));
+        if let Some(witness) = witness.filter(|_| trusted || !decision.is_allowed()) {
+            witness(action, self.role_arn, &decision);
+        }
         if decision.is_allowed() && trusted {
             return Ok(());
         }
@@ -252,7 +255,10 @@ pub fn assume_role(
     describe(&mut asking.context, tags, transitive, &attributes.source_identity);
     let check = |action| {
         let own = account == caller.account;
-        asking.check(action).map_err(|e| if own { e } else { unexplained(caller, request, action) })
+        // The caller's trail tells nothing of another account's trust policy.
+        asking
+            .check(action, caller.witness.filter(|_| own))
+            .map_err(|e| if own { e } else { unexplained(caller, request, action) })
     };
     check("sts:AssumeRole")?;
     // Also for what the caller's session hands on: each role in a chain must take it.

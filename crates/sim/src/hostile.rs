@@ -9,6 +9,7 @@ mod answers;
 mod calls;
 mod gossip;
 mod judge;
+mod trail;
 
 use std::{collections::BTreeMap, rc::Rc, time::Duration};
 

@@ -148,6 +148,7 @@ fn config(folder: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> No
         telemetry: Telemetry::default(),
         federation: Federation::default(),
         links: Vec::new(),
+        audit: tidegate_node::config::audit::Audit::default(),
         relearn: false,
         distrust: None,
     }

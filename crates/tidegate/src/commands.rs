@@ -1,5 +1,6 @@
 //! The commands, their exit codes, and the one place where errors are printed.
 
+mod audit;
 mod backup;
 mod call;
 mod check;
@@ -104,6 +105,9 @@ enum Command {
     Check(check::Args),
     /// Asks every node how it is and how it sees the others: what is well, what is not, and what to do. Exit code 5 where something is bad.
     Doctor(doctor::Args),
+    /// The audit trail: who did what, and the proof that nobody changed it.
+    #[command(subcommand)]
+    Audit(audit::Command),
     /// Backups of a running cluster.
     #[command(subcommand)]
     Backup(backup::Command),
@@ -201,6 +205,7 @@ async fn dispatch(matches: &clap::ArgMatches, globals: &Globals) -> Result<ExitC
         Command::Demo(args) => demo::run(args).await,
         Command::Check(args) => check::run(args, globals).await,
         Command::Doctor(args) => doctor::run(args, globals).await,
+        Command::Audit(command) => audit::run(command, globals).await,
         Command::Backup(command) => backup::run(command, globals).await,
         Command::Restore(args) => backup::restore(args, globals).await,
         Command::Metadata(command) => metadata::run(command, globals).await,

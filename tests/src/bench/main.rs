@@ -1,6 +1,7 @@
 //! The benchmarks that need a running cluster: `cargo run --release -p tidegate-tests --bin bench -- <what>`, after
 //! `cargo build --release`. Each prints a table for `docs/performance.md`; peers run in the same run, in turns.
 
+mod audit;
 mod aws;
 mod backup;
 mod echo;
@@ -44,6 +45,8 @@ enum What {
     Backup(backup::Args),
     /// Memory and start-up time with many users.
     Memory(memory::Args),
+    /// Searches in a long audit trail beside a short one, while records arrive.
+    Audit(audit::Args),
     /// The echo, in a process of its own.
     #[command(hide = true)]
     Echo(echo::Args),
@@ -60,6 +63,7 @@ async fn run(cli: Cli) -> Result<(), Failure> {
         What::Urgent(args) => urgent::run(&binary, &args).await,
         What::Backup(args) => backup::run(&binary, &args).await,
         What::Memory(args) => memory::run(&binary, &args).await,
+        What::Audit(args) => audit::run(&binary, &args).await,
         What::Echo(args) => echo::run(args).await,
     }
 }

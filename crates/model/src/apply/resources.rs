@@ -18,7 +18,7 @@ use crate::{
         entity_of_instance, holder, role_of_instance, trusts_service,
     },
     validate,
-    version::{FOUND_ENTITIES, HARDWARE_TOKENS, PATHS_OF_DEVICES},
+    version::{AUDIT_SINKS, FOUND_ENTITIES, HARDWARE_TOKENS, PATHS_OF_DEVICES},
 };
 
 /// Client ids of an OIDC provider.
@@ -218,6 +218,9 @@ impl Step<'_> {
                 drop(validate::name("instanceProfileName", name, 128)?);
             }
             ResourceKind::MfaDevice => self.check_device(name)?,
+            ResourceKind::AuditSink if self.version < AUDIT_SINKS => {
+                return Err(Rejection::invalid("Upgrade all voters to add sinks."));
+            }
             ResourceKind::LoginProfile => {
                 self.account.user(name).ok_or_else(|| Rejection::no_such("user", name))?;
             }

@@ -10,7 +10,8 @@ use tidegate_proto::peer::v1::{CarriedCall, Door};
 use tidegate_query::{Refusal, Service};
 use tidegate_service::{Caller, ServiceError, authenticate, unknown_key};
 
-use crate::{carrying, core::Core, operations::circumstances, places::Place};
+use super::cloudtrail;
+use crate::{audit, carrying, core::Core, operations::circumstances, places::Place};
 
 /// The region of IAM, which in AWS is global.
 pub(crate) const GLOBAL: &str = "us-east-1";
@@ -47,6 +48,17 @@ pub(super) struct Came<'a> {
 }
 
 impl Came<'_> {
+    /// Begins its audit record.
+    pub(super) fn record<'c>(&self, core: &'c Core, request_id: &str) -> audit::Call<'c> {
+        audit::Call::begin(
+            core,
+            self.parts,
+            Some(self.address),
+            self.carrier.unwrap_or(core.region.as_str()),
+            request_id,
+        )
+    }
+
     /// The same, to be carried to a voter.
     pub(super) fn kept(&self) -> CarriedCall {
         carrying::kept(Door::Aws, self.parts, self.body.clone(), Some(self.address))
@@ -79,8 +91,15 @@ pub(super) fn context(core: &Core, parts: &Parts, address: IpAddr, region: &str)
 
 /// The caller of a signed request, and the service that the signature names.
 pub(super) async fn caller(core: &Core, came: &Came<'_>) -> Result<(Service, Caller), Refusal> {
-    let (service, _, caller) = known(core, came).await?;
-    core.uses.note(&caller, noted_as(service), core.platform.wall());
+    let (service, _, mut caller) = known(core, came).await?;
+    audit::call::identify(core, &mut caller)
+        .map_err(|e| Refusal::new(tidegate_query::Code::Throttling, e.message))?;
+    let path = if cloudtrail::is_meant(came.parts) {
+        "/tidegate.cloudtrail.v1"
+    } else {
+        noted_as(service)
+    };
+    core.uses.note(&caller, path, core.platform.wall());
     Ok((service, caller))
 }
 
@@ -144,7 +163,13 @@ pub(super) async fn known(
 ) -> Result<(Service, Presented, Caller), Refusal> {
     let Came { parts, body, address, carrier, .. } = *came;
     let presented = presented(came)?;
-    let service = scope(core, &presented, carrier)?;
+    let service = if cloudtrail::is_meant(parts) {
+        cloudtrail::check_scope(core, &presented)?;
+        // It is regional, as STS is.
+        Service::Sts
+    } else {
+        scope(core, &presented, carrier)?
+    };
     let now = core.platform.wall();
     // Whichever of its regions was signed for, a call of IAM has one.
     let region = if service == Service::Iam { GLOBAL } else { &presented.region };

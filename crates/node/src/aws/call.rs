@@ -21,10 +21,12 @@ use tokio::sync::Semaphore;
 use super::{
     admit::{self, Came, Named},
     answer::{self, Answered, Form, Outcome, internal},
-    federation, handlers,
+    cloudtrail, federation, handlers,
     headers::{self, Wanted},
+    recorded,
 };
 use crate::{
+    audit,
     carrying::{self, Destination},
     core::Core,
     dial::PeerIdentity,
@@ -83,34 +85,60 @@ pub(super) async fn answer(
     let span = tracing::info_span!("call", path = "aws", node = %core.me);
     let parent = request.headers().get("traceparent").and_then(|v| v.to_str().ok());
     trace::follow(&span, parent);
-    let (parts, incoming) = request.into_parts();
+    let (mut parts, incoming) = request.into_parts();
+    audit::call::arrive(core, &mut parts, Some(peer));
     let body = match body(core, &parts, incoming, peer.address).await {
         Ok(body) => body,
-        Err(refusal) => return answer::refused(core, &id, (None, Form::Xml), &refusal),
+        Err(refusal) => {
+            audit::call::count(
+                core,
+                &peer.address.to_string(),
+                audit::call::named_key(&parts),
+                refusal.code,
+            );
+            return turned_away(core, &parts, &id, &refusal);
+        }
     };
     let Ok(_place) = places.try_acquire() else {
-        return answer::refused(core, &id, (None, Form::Xml), &throttled());
+        return turned_away(core, &parts, &id, &throttled());
     };
     let (address, place) = (peer.address, peer.place.as_deref());
     let came = Came { parts: &parts, body: &body, address, place, carrier: None };
-    if !core.carries() {
-        return tracing::Instrument::instrument(serve(core, &came, &id), span).await;
-    }
     let end = core.platform.monotonic() + core.patience();
     loop {
-        let served = tracing::Instrument::instrument(serve(core, &came, &id), span.clone());
-        let (answer, to) = Box::pin(carrying::noting(served)).await;
-        let Some(to) = to else { return answer };
-        match carry(core, to, &came).await {
+        let record = came.record(core, &id);
+        let served =
+            Box::pin(tracing::Instrument::instrument(serve(core, &came, &id), span.clone()));
+        let served = record.scope(served);
+        let (answer, to) =
+            if core.carries() { carrying::noting(served).await } else { (served.await, None) };
+        let Some(to) = to else { return finish(core, record, &id, answer).await };
+        let refusal: Refusal = match record.scope(carry(core, to, &came)).await {
             Ok(Some(answer)) => return answer,
-            Ok(None) if to.optional => return answer,
-            Ok(None) if core.platform.monotonic() < end => {}
-            Ok(None) => {
-                let error = carrying::elsewhere().into();
-                return answer::refused(core, &id, (None, Form::Xml), &error);
+            Ok(None) if to.optional => return finish(core, record, &id, answer).await,
+            Ok(None) if core.platform.monotonic() < end => {
+                record.discard();
+                continue;
             }
-            Err(error) => return answer::refused(core, &id, (None, Form::Xml), &error.into()),
-        }
+            Ok(None) => carrying::elsewhere().into(),
+            Err(error) => error.into(),
+        };
+        let answer = answer::refused(core, &id, (None, Form::Xml), &refusal);
+        record.refuse(refusal);
+        return finish(core, record, &id, answer).await;
+    }
+}
+
+/// Records a call before its answer leaves.
+async fn finish(
+    core: &Core,
+    record: audit::Call<'_>,
+    id: &str,
+    mut answer: Response<Full<Bytes>>,
+) -> Response<Full<Bytes>> {
+    match record.finish(answer.status().is_success(), answer.headers_mut()).await {
+        Ok(()) => answer,
+        Err(error) => answer::refused(core, id, (None, Form::Xml), &error.into()),
     }
 }
 
@@ -122,6 +150,7 @@ async fn carry(
     came: &Came<'_>,
 ) -> Result<Option<Response<Full<Bytes>>>, ServiceError> {
     let Some(carried) = carrying::carry(core, to, &came.kept()).await? else { return Ok(None) };
+    audit::call::answered_elsewhere();
     let answer = carrying::answered_full(carried)?;
     let wanted = Wanted::read(core, came.parts.uri.path(), &came.parts.headers)?;
     if let (true, Some(token)) = (wanted.settled || to.settled, headers::token(answer.headers())) {
@@ -141,7 +170,11 @@ pub(crate) async fn carried(
     let id = answer::request_id(core);
     let address = source.unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED));
     let came = Came { parts, body, address, place: None, carrier };
-    let served = Box::pin(serve(core, &came, &id));
+    let served = Box::pin(async {
+        let record = came.record(core, &id);
+        let answer = record.scope(Box::pin(serve(core, &came, &id))).await;
+        finish(core, record, &id, answer).await
+    });
     carrying::brought(admit::presented(&came).ok().as_ref(), &parts.headers, served).await
 }
 
@@ -159,16 +192,30 @@ pub(crate) async fn verified(
 }
 
 async fn serve(core: &Core, came: &Came<'_>, id: &str) -> Response<Full<Bytes>> {
+    if cloudtrail::is_meant(came.parts) {
+        return Box::pin(cloudtrail::serve(core, came, id)).await;
+    }
     let form = Form::wanted(&came.parts.headers);
     match run(core, came, id).await {
         Ok((service, body, evidence)) => {
             answer::good(core, id, (service, form), body, evidence.as_ref())
         }
-        Err(Refused(service, refusal)) => answer::refused(core, id, (service, form), &refusal),
+        Err(Refused(service, refusal)) => {
+            audit::call::refused(|| refusal.clone());
+            answer::refused(core, id, (service, form), &refusal)
+        }
     }
 }
 
-fn throttled() -> Refusal {
+/// Refuses a call before it is read, in the protocol that its client speaks.
+fn turned_away(core: &Core, parts: &Parts, id: &str, refusal: &Refusal) -> Response<Full<Bytes>> {
+    if cloudtrail::is_meant(parts) {
+        return cloudtrail::refused(core, id, refusal, None);
+    }
+    answer::refused(core, id, (None, Form::Xml), refusal)
+}
+
+pub(super) fn throttled() -> Refusal {
     Refusal::new(Code::Throttling, "Rate exceeded")
 }
 
@@ -240,13 +287,15 @@ async fn run(
     if let Some(place) = came.place {
         place.belongs_to(caller.account.as_u64());
     }
-    let share = core.calls.take(caller.account.as_u64());
-    let _share = share.ok_or_else(|| known(throttled()))?;
+    audit::call::name(service.scope(), "UnknownOperation");
     let form = read.map_err(known)?;
     let asked = Asked::read(&form, Some(service)).map_err(known)?;
+    let input = recorded::input(asked, &form);
+    let share = core.calls.take(caller.account.as_u64());
+    let _share = share.ok_or_else(|| known(throttled()))?;
     check_session(&caller.reference, asked.service.scope(), &asked.operation.name)
         .map_err(|e| known(e.into()))?;
-    let input = asked.input(&form).map_err(known)?;
+    let input = input.map_err(known)?;
     let (principal, now) = (&caller.resolved.principal, core.platform.wall());
     core.uses.accesses.note_call(principal, service.scope(), &asked.operation.name, now);
     let call = Call { core, caller: &caller, asked, input: &input, wanted: &wanted };
@@ -257,6 +306,7 @@ async fn run(
 
 /// The body of an answer in the form that is asked for.
 fn written(came: &Came<'_>, asked: Asked, output: &Fields, id: &str) -> Result<String, Refusal> {
+    recorded::output(asked, output);
     let written = match Form::wanted(&came.parts.headers).of(Some(asked.service)) {
         Form::Json => asked.answer_json(output, id),
         Form::Xml => asked.answer(output, id),
@@ -363,6 +413,7 @@ impl Call<'_> {
         let (group, index) = done.place.unwrap_or((self.caller.group, 0));
         let token = operations::token_of(self.core, self.caller.account, group, index)?;
         let decision_id = operations::decision_id(self.core);
+        audit::call::note("decisionId", &decision_id);
         let evidence = Evidence { token, staleness: None, decision_id, caller: None };
         Ok(Answered { output, evidence: Some(evidence) })
     }

@@ -8,6 +8,7 @@ mod web_identity;
 use std::net::IpAddr;
 
 use http::request::Parts;
+use tidegate_audit::{Identity, cut};
 use tidegate_policy::{AccountId, Arn, UnixMillis};
 use tidegate_query::{Asked, Code, Fields, Form, Refusal, Service};
 use tidegate_replica::GroupId;
@@ -63,7 +64,14 @@ pub(super) async fn serve(
 ) -> Outcome {
     let admit::Came { parts, address, carrier, .. } = *came;
     let region = carrier.unwrap_or(core.region.as_str());
-    let stranger = Stranger { core, parts, address, region, input: asked.input(form)?, wanted };
+    let stranger = Stranger {
+        core,
+        parts,
+        address,
+        region,
+        input: super::recorded::input(asked, form)?,
+        wanted,
+    };
     vouching::settled(core).await;
     match asked.operation.name.as_str() {
         "AssumeRoleWithSAML" => saml::assume_role(&stranger).await,
@@ -84,6 +92,26 @@ fn invalid_token(message: impl Into<String>) -> Refusal {
 impl Stranger<'_> {
     fn text(&self, name: &str) -> String {
         self.input.text_or_empty(name)
+    }
+
+    /// Names the caller for the audit trail, once the provider's word is verified.
+    fn vouch(
+        &self,
+        account: AccountId,
+        kind: &str,
+        provider: &str,
+        id: &str,
+        subject: &str,
+    ) -> Result<(), Refusal> {
+        let identity = Identity {
+            kind: kind.to_owned(),
+            principal_id: cut(id),
+            name: cut(subject),
+            provider: cut(provider),
+            ..Identity::default()
+        };
+        crate::audit::call::vouch(self.core, account.as_u64(), identity)
+            .map_err(|e| Refusal::new(Code::Throttling, e.message))
     }
 
     fn now(&self) -> UnixMillis {

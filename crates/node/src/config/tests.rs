@@ -35,6 +35,7 @@ fn example() -> NodeConfig {
         telemetry: Telemetry::default(),
         federation: Federation::default(),
         links: Vec::new(),
+        audit: audit::Audit::default(),
         relearn: false,
         distrust: None,
     }

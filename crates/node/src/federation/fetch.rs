@@ -106,18 +106,77 @@ impl Fetcher {
         settings: &config::Federation,
         platform: Arc<dyn Platform>,
     ) -> Result<Self, TlsError> {
-        let authorities = match settings.ca.as_ref() {
+        Self::trusting(settings.ca.as_deref(), settings.private_providers, platform)
+    }
+
+    /// A fetcher that also trusts the authorities of a PEM file. `private`: it may dial private networks.
+    pub(crate) fn trusting(
+        ca: Option<&std::path::Path>,
+        private: bool,
+        platform: Arc<dyn Platform>,
+    ) -> Result<Self, TlsError> {
+        let authorities = match ca {
             Some(path) => crate::tls::certificates(path)?,
             None => Vec::new(),
         };
         Ok(Self {
             platform,
-            private: settings.private_providers,
+            private,
             authorities,
             provider: Arc::new(rustls::crypto::aws_lc_rs::default_provider()),
             public: OnceCell::new(),
             places: Semaphore::new(FETCHES_MAX),
         })
+    }
+
+    /// Connects to a sink, with TLS unless its URL says `http`. The error is a sentence for its owner.
+    pub(crate) async fn dial(&self, url: &Uri) -> Result<BoxedIo, String> {
+        let tls = url.scheme_str() != Some("http");
+        let port = url.port_u16().unwrap_or(if tls { 443 } else { 80 });
+        let place = Place {
+            host: url.host().unwrap_or_default().to_owned(),
+            port,
+            tls,
+            target: String::new(),
+        };
+        let mut connected = Err("its host has no address that may be dialled".to_owned());
+        for address in self.addresses(&place, false).await {
+            connected = self
+                .platform
+                .connect(&address.to_string())
+                .await
+                .map_err(|e| format!("it can't be reached: {e}"));
+            if connected.is_ok() {
+                break;
+            }
+        }
+        if !tls {
+            return connected;
+        }
+        self.greeted(connected?, &place, &[]).await.map_err(|error| match error {
+            FetchError::Certificate => {
+                "no trusted authority has signed a certificate for its name".to_owned()
+            }
+            _ => "it speaks no TLS".to_owned(),
+        })
+    }
+
+    /// Sends one request to a sink. A redirect is a failure.
+    pub(crate) async fn send(
+        &self,
+        url: &Uri,
+        request: http::request::Builder,
+        body: bytes::Bytes,
+    ) -> Result<(), String> {
+        let request = request.body(http_body_util::Full::new(body)).map_err(|e| e.to_string())?;
+        let (mut sender, connection) = http1::handshake(TokioIo::new(self.dial(url).await?))
+            .await
+            .map_err(|e| e.to_string())?;
+        // The connection ends with this call.
+        let mut driver = tokio::task::JoinSet::new();
+        driver.spawn(connection);
+        let status = sender.send_request(request).await.map_err(|e| e.to_string())?.status();
+        if status.is_success() { Ok(()) } else { Err(format!("it answered {status}")) }
     }
 
     /// The document at a URL. `thumbprints`: of certificates that are trusted besides.
@@ -133,11 +192,11 @@ impl Fetcher {
         tokio::time::timeout(FETCH_MAX, got).await.unwrap_or(Err(FetchError::Unreachable))
     }
 
-    /// The first address of a host that may be asked. It is the address that is dialled: who answers for a name can't say one thing here and
+    /// The addresses of a host that may be asked. These are dialled: who answers for a name can't say one thing here and
     /// another later.
-    async fn address(&self, place: &Place, development: bool) -> Result<SocketAddr, FetchError> {
+    async fn addresses(&self, place: &Place, development: bool) -> Vec<SocketAddr> {
         let host = place.host.trim_start_matches('[').trim_end_matches(']');
-        let all = self.platform.resolve(host, place.port).await.map_err(|_| FetchError::Address)?;
+        let all = self.platform.resolve(host, place.port).await.unwrap_or_default();
         let may = |address: &SocketAddr| match reach(address.ip()) {
             Reach::Public => true,
             Reach::Private => {
@@ -145,7 +204,7 @@ impl Fetcher {
             }
             Reach::Never => false,
         };
-        all.into_iter().find(may).ok_or(FetchError::Address)
+        all.into_iter().filter(may).collect()
     }
 
     async fn get_from(
@@ -154,7 +213,8 @@ impl Fetcher {
         thumbprints: &[String],
         development: bool,
     ) -> Result<Vec<u8>, FetchError> {
-        let address = self.address(place, development).await?;
+        let address =
+            *self.addresses(place, development).await.first().ok_or(FetchError::Address)?;
         let io = self.platform.connect(&address.to_string()).await;
         let mut io: BoxedIo = io.map_err(|_| FetchError::Unreachable)?;
         if place.tls {

@@ -3,6 +3,7 @@
 use std::{
     future::Future,
     net::{IpAddr, Ipv4Addr},
+    ops::ControlFlow,
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -10,18 +11,26 @@ use std::{
 };
 
 use bytes::Bytes;
+use futures::future::Either;
 use http::{HeaderValue, Request, Response, request::Parts};
 use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use tidegate_authn::{Presented, UNSIGNED_PAYLOAD, payload_hash};
 use tidegate_policy::UnixMillis;
 use tidegate_proto::peer::v1::{CarriedCall, Door};
+use tidegate_query::Refusal;
 use tidegate_replica::Clock;
 use tidegate_service::{Caller, Reason, ServiceError, Token, authenticate, check_session};
 use tonic::body::Body;
 use tower::{Layer, Service};
 
-use super::{status::status, wire};
+use super::{
+    recorded::{self, Method},
+    status::status,
+    wire,
+    workload::ROLE_CREDENTIALS,
+};
 use crate::{
+    audit,
     aws::GLOBAL,
     carrying,
     core::Core,
@@ -110,7 +119,11 @@ where
                 let Some(place) = core.open_calls.take(address) else {
                     return Ok(turned_away(&core, &overloaded()));
                 };
-                let answer = inner.call(request).await?;
+                let answer = if path == ROLE_CREDENTIALS {
+                    Box::pin(unsigned(&core, &mut inner, request)).await?
+                } else {
+                    inner.call(request).await?
+                };
                 return Ok(answer.map(|body| Body::new(Placed { body, place })));
             }
             let span = tracing::info_span!("call", path, node = %core.me);
@@ -121,7 +134,11 @@ where
             let timeout = request.headers().get("grpc-timeout").and_then(|v| v.to_str().ok());
             let timeout = timeout.map(ToOwned::to_owned);
             // On the heap at once: what is laid around it would otherwise move it again and again.
-            let answer = Box::pin(served(&core, &mut inner, request));
+            let answer = if UNSIGNED.contains(&path) && !path.ends_with("/Explain") {
+                Either::Left(Box::pin(decided(&core, &mut inner, request)))
+            } else {
+                Either::Right(Box::pin(served(&core, &mut inner, request)))
+            };
             let answer = patience::within(timeout.as_deref(), core.platform.monotonic(), answer);
             tracing::Instrument::instrument(answer, span).await
         })
@@ -139,31 +156,124 @@ where
 {
     let end = core.platform.monotonic() + core.patience();
     loop {
-        let Admitted { request: admitted, joined, _share, kept } = match admit(core, request).await
-        {
-            Ok(admitted) => admitted,
-            Err(error) => return Ok(turned_away(core, &error)),
-        };
-        let Some(Kept { call, over }) = kept else {
-            return inner.call(admitted).await.map(|answer| with_joined(answer, joined));
-        };
-        let (answer, to) = carrying::noting(inner.call(admitted)).await;
-        let Some(to) = to else { return answer.map(|answer| with_joined(answer, joined)) };
+        let (mut parts, body) = request.into_parts();
+        let record = begin(core, &mut parts);
+        match record.scope(Box::pin(tried(core, inner, parts, body, end))).await? {
+            ControlFlow::Break(answer) => return Ok(finish(core, record, answer).await),
+            ControlFlow::Continue(again) => request = again,
+        }
+        record.discard();
+    }
+}
+
+/// One try of such a call. It gives the answer, or the request for the next try.
+async fn tried<S>(
+    core: &Core,
+    inner: &mut S,
+    mut parts: Parts,
+    body: Body,
+    end: Duration,
+) -> Result<ControlFlow<Response<Body>, Request<Body>>, S::Error>
+where
+    S: Service<Request<Body>, Response = Response<Body>>,
+{
+    let method = Method::named(parts.uri.path());
+    let Admitted { body, joined, _share, kept } = match admit(core, &mut parts, body, method).await
+    {
+        Ok(admitted) => admitted,
+        Err(error) => return Ok(ControlFlow::Break(turned_away(core, &error))),
+    };
+    let handled = inner.call(Request::from_parts(parts, body));
+    let (answer, to) =
+        if kept.is_some() { carrying::noting(handled).await } else { (handled.await, None) };
+    let mut answer = answer?;
+    if let Some((to, Kept { call, over })) = to.zip(kept) {
         let carried = match carrying::carry(core, to, &call).await {
-            Ok(Some(carried)) => carrying::answered(carried),
-            Ok(None) if to.optional => return answer.map(|answer| with_joined(answer, joined)),
+            Ok(Some(carried)) => {
+                audit::call::answered_elsewhere();
+                carrying::answered(carried)
+            }
+            Ok(None) if to.optional => Ok(answer),
             Ok(None) if core.platform.monotonic() >= end => Err(carrying::elsewhere()),
             Ok(None) => match carrying::again(call, over) {
-                Ok(again) => {
-                    request = again;
-                    continue;
-                }
+                Ok(again) => return Ok(ControlFlow::Continue(again)),
                 Err(error) => Err(error),
             },
             Err(error) => Err(error),
         };
-        let answer = carried.unwrap_or_else(|error| turned_away(core, &error));
-        return Ok(with_joined(answer, joined));
+        answer = carried.unwrap_or_else(|error| turned_away(core, &error));
+    }
+    if let Some(method) = method {
+        answer = method.response(answer).await;
+    }
+    Ok(ControlFlow::Break(with_joined(answer, joined)))
+}
+
+/// Answers a question for a decision. It is never carried, and its handler chooses what is recorded.
+async fn decided<S>(
+    core: &Core,
+    inner: &mut S,
+    request: Request<Body>,
+) -> Result<Response<Body>, S::Error>
+where
+    S: Service<Request<Body>, Response = Response<Body>>,
+{
+    let (mut parts, body) = request.into_parts();
+    match admit(core, &mut parts, body, None).await {
+        Ok(Admitted { body, joined, _share, .. }) => {
+            Ok(with_joined(inner.call(Request::from_parts(parts, body)).await?, joined))
+        }
+        Err(error) => {
+            let address = source(&parts).map(|address| address.to_string()).unwrap_or_default();
+            audit::call::count(
+                core,
+                &address,
+                audit::call::named_key(&parts),
+                Refusal::from(error.clone()).code,
+            );
+            Ok(turned_away(core, &error))
+        }
+    }
+}
+
+/// Answers a workload. Its handler finds out who calls.
+async fn unsigned<S>(
+    core: &Core,
+    inner: &mut S,
+    request: Request<Body>,
+) -> Result<Response<Body>, S::Error>
+where
+    S: Service<Request<Body>, Response = Response<Body>>,
+{
+    let (mut parts, body) = request.into_parts();
+    let record = begin(core, &mut parts);
+    let answer = record.scope(async {
+        let method = Method::named(parts.uri.path());
+        let answer = inner.call(Request::from_parts(parts, body)).await?;
+        Ok(match method {
+            Some(method) => method.response(answer).await,
+            None => answer,
+        })
+    });
+    let answer = answer.await?;
+    Ok(finish(core, record, answer).await)
+}
+
+fn begin<'c>(core: &'c Core, parts: &mut Parts) -> audit::Call<'c> {
+    let peer = parts.extensions.get::<PeerIdentity>().cloned();
+    audit::call::arrive(core, parts, peer.as_ref());
+    audit::Call::begin(core, parts, source(parts), &carrying::endpoint(core, parts), "")
+}
+
+/// Records a call before its answer leaves.
+async fn finish(
+    core: &Core,
+    record: audit::Call<'_>,
+    mut answer: Response<Body>,
+) -> Response<Body> {
+    match record.finish(recorded::succeeded(&answer), answer.headers_mut()).await {
+        Ok(()) => answer,
+        Err(error) => turned_away(core, &error),
     }
 }
 
@@ -216,7 +326,7 @@ fn with_joined(mut answer: Response<Body>, joined: Option<HeaderValue>) -> Respo
 
 /// The request of a caller who is known.
 struct Admitted {
-    request: Request<Body>,
+    body: Body,
     /// The join of the tokens that he sent, where they were several.
     joined: Option<HeaderValue>,
     /// Its part of what the account may have under way.
@@ -296,18 +406,23 @@ pub(super) async fn verified(core: &Core, parts: &Parts) -> Result<Presented, Se
 }
 
 /// The request of a caller who is known.
-async fn admit(core: &Core, request: Request<Body>) -> Result<Admitted, ServiceError> {
+async fn admit(
+    core: &Core,
+    parts: &mut Parts,
+    body: Body,
+    method: Option<&Method>,
+) -> Result<Admitted, ServiceError> {
     core.check_standing()?;
-    let (mut parts, body) = request.into_parts();
     let path = parts.uri.path();
     let unsigned = UNSIGNED.contains(&path) && core.platform.tls();
-    let header = |name: &str| header_of(&parts, name);
+    let header = |name: &str| header_of(parts, name);
     let presented = Presented::read(&header)?;
     let joined = match header(AT_LEAST) {
         Some(tokens) => Box::pin(wait_for(core, tokens)).await?,
         None => None,
     };
-    let (mut caller, now) = caller(core, &parts, &presented).await?;
+    let (mut caller, now) = caller(core, parts, &presented).await?;
+    audit::call::identify(core, &mut caller)?;
     let (service, operation) = named(path);
     check_session(&caller.reference, service, operation)?;
     core.uses.note(&caller, path, now);
@@ -316,11 +431,14 @@ async fn admit(core: &Core, request: Request<Body>) -> Result<Admitted, ServiceE
     let mut kept = None;
     let body = match (presented.signs_payload(), unsigned) {
         (true, _) => {
-            let bytes = signed_body(core, body, &presented, source(&parts)).await?;
+            let bytes = signed_body(core, body, &presented, source(parts)).await?;
             // Much can happen while a message is on its way.
             caller.renew(&core.views.load(), core.platform.wall())?;
-            if core.carries() && !carrying::is_brought() {
-                let call = carrying::kept(Door::Grpc, &parts, bytes.clone(), source(&parts));
+            if let Some(method) = method {
+                method.request(&bytes);
+            }
+            if method.is_some() && core.carries() && !carrying::is_brought() {
+                let call = carrying::kept(Door::Grpc, parts, bytes.clone(), source(parts));
                 kept = Some(Kept { call, over: parts.extensions.get::<PeerIdentity>().cloned() });
             }
             Body::new(Full::new(bytes).map_err(|never| match never {}))
@@ -339,7 +457,7 @@ async fn admit(core: &Core, request: Request<Body>) -> Result<Admitted, ServiceE
     }
     let share = core.calls.take(caller.account.as_u64()).ok_or_else(overloaded)?;
     parts.extensions.insert::<Caller>(caller);
-    Ok(Admitted { request: Request::from_parts(parts, body), joined, _share: share, kept })
+    Ok(Admitted { body, joined, _share: share, kept })
 }
 
 /// The service and the operation of a path: `iam` and `GetUser` of `/tidegate.iam.v1.IamService/GetUser`.

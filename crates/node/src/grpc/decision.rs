@@ -27,7 +27,7 @@ use super::{
     status::refuse,
     wire,
 };
-use crate::{core::Core, telemetry::metrics::EffectLabel};
+use crate::{audit::facts::decided, core::Core, telemetry::metrics::EffectLabel};
 
 /// Serves decisions.
 #[derive(Clone, Debug)]
@@ -190,6 +190,7 @@ impl DecisionHandler {
         let answer = decide_one(core, &view, &caller, insight, &general, &question)
             .map_err(|error| refuse(settled(error, consistency)))?;
         let evidence = wire::evidence(core, &view, &view.groups_of(caller.account))?;
+        decided(core, &caller, &question, &answer, &evidence);
         Ok(Response::new(AuthorizeResponse { answer: Some(answer), evidence: Some(evidence) }))
     }
 
@@ -223,8 +224,11 @@ impl DecisionHandler {
             // Others have their turn, and the rest is left where the caller has hung up.
             tokio::task::yield_now().await;
         }
-        let evidence = Some(wire::evidence(core, &view, &view.groups_of(caller.account))?);
-        Ok(Response::new(BatchAuthorizeResponse { answers, evidence }))
+        let evidence = wire::evidence(core, &view, &view.groups_of(caller.account))?;
+        for (question, answer) in request.questions.iter().zip(&answers) {
+            decided(core, &caller, question, answer, &evidence);
+        }
+        Ok(Response::new(BatchAuthorizeResponse { answers, evidence: Some(evidence) }))
     }
 
     async fn authorize_stream(

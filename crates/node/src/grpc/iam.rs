@@ -2,7 +2,7 @@
 
 mod accounts;
 mod attachments;
-mod calls;
+pub(crate) mod calls;
 mod groups;
 mod hardware_tokens;
 mod inline;

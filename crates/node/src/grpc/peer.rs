@@ -8,10 +8,11 @@ use tidegate_proto::peer::v1::{
     AccountDigestsRequest, AccountDigestsResponse, Applied, CarryRequest, CarryResponse,
     ComeBackRequest, ComeBackResponse, Door, ForwardRequest, ForwardResponse, GossipRequest,
     GossipResponse, GrantRequest, GrantResponse, GroupPosition, IntroduceRequest,
-    IntroduceResponse, Lane, RaftRequest, RaftResponse, ReadIndexRequest, ReadIndexResponse,
-    RecoverRequest, RecoverResponse, RememberRequest, RememberResponse, TransferLeaderRequest,
-    TransferLeaderResponse, forward_response::Result as Forwarded, gossip_request::Frame,
-    peer_service_server::PeerService, raft_response::Result as Answer,
+    IntroduceResponse, Lane, PullTrailRequest, PullTrailResponse, RaftRequest, RaftResponse,
+    ReadIndexRequest, ReadIndexResponse, RecoverRequest, RecoverResponse, RememberRequest,
+    RememberResponse, TransferLeaderRequest, TransferLeaderResponse,
+    forward_response::Result as Forwarded, gossip_request::Frame, peer_service_server::PeerService,
+    raft_response::Result as Answer,
 };
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::Reason;
@@ -26,7 +27,7 @@ use super::{
 };
 
 use crate::{
-    admission, aws, carrying,
+    admission, audit, aws, carrying,
     core::{Core, Tried},
     dial::cluster_of,
     divergence, marks,
@@ -117,6 +118,7 @@ guarded! {
     grant(GrantRequest) -> GrantResponse;
     introduce(IntroduceRequest) -> IntroduceResponse;
     remember(RememberRequest) -> RememberResponse;
+    pull_trail(PullTrailRequest) -> PullTrailResponse;
 }
 
 impl PeerHandler {
@@ -295,6 +297,15 @@ impl PeerHandler {
     ) -> Result<Response<RememberResponse>, Status> {
         let request = request.into_inner();
         Ok(Response::new(marks::answer(&self.core, request)))
+    }
+
+    async fn pull_trail(
+        &self,
+        peer: NodeId,
+        request: Request<PullTrailRequest>,
+    ) -> Result<Response<PullTrailResponse>, Status> {
+        let answer = audit::pull::answer(&self.core, peer, request.into_inner()).await;
+        answer.map(Response::new).map_err(|error| Status::resource_exhausted(error.message))
     }
 
     async fn carry(

@@ -47,6 +47,7 @@ fn code(reason: Reason) -> Code {
     reason = "what tonic-types takes; the order is lost on the wire"
 )]
 pub(crate) fn status(error: &ServiceError) -> Status {
+    crate::audit::call::refused(|| error.clone().into());
     let (name, retryable) = (error.reason.row().0, error.retryable());
     let details = error.details.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
     let metadata: std::collections::HashMap<String, String> =

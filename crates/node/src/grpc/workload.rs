@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::BufMut as _;
 use prost::Message as _;
+use tidegate_audit::Identity;
 use tidegate_authn::InstanceSecret;
 use tidegate_model::{
     AccountState, Command, Reply, ResourceKind,
@@ -24,7 +25,9 @@ use tonic::{Request, Response, Status};
 
 use super::{methods::methods, status::refuse, wire};
 use crate::{
+    audit,
     core::Core,
+    dial::PeerIdentity,
     operations::{self, Done, Subject, draw},
     sessions, vouching,
 };
@@ -174,19 +177,14 @@ async fn from_voter(
     core: &Core,
     group: GroupId,
     request: &pb::GetRoleCredentialsRequest,
+    origin: CarriedCall,
 ) -> Option<pb::GetRoleCredentialsResponse> {
     // gRPC's prefix: one byte of flags and four of length.
     let mut body = vec![0];
     body.put_u32(u32::try_from(request.encoded_len()).ok()?);
     request.encode(&mut body).ok()?;
     let (method, uri) = ("POST".to_owned(), ROLE_CREDENTIALS.to_owned());
-    let call = CarriedCall {
-        door: Door::Grpc.into(),
-        method,
-        uri,
-        body: body.into(),
-        ..CarriedCall::default()
-    };
+    let call = CarriedCall { door: Door::Grpc.into(), method, uri, body: body.into(), ..origin };
     let answer = sessions::from_voter(core, group, &call).await?;
     pb::GetRoleCredentialsResponse::decode(answer.body.get(5..)?).ok()
 }
@@ -197,6 +195,15 @@ impl WorkloadHandler {
         request: Request<pb::GetRoleCredentialsRequest>,
     ) -> Result<Response<pb::GetRoleCredentialsResponse>, Status> {
         let core = &self.0;
+        let origin = CarriedCall {
+            source: request
+                .extensions()
+                .get::<PeerIdentity>()
+                .map(|peer| peer.address.to_string())
+                .unwrap_or_default(),
+            arrival: request.extensions().get().cloned(),
+            ..CarriedCall::default()
+        };
         let r = request.into_inner();
         let proof = InstanceSecret::parse(&r.instance_secret)
             .map_err(|e| refuse(ServiceError::new(Reason::InvalidClientTokenId, e.to_string())))?;
@@ -209,12 +216,24 @@ impl WorkloadHandler {
         let now = core.platform.wall();
         let seconds = r.duration_seconds;
         let given =
-            instance_credentials(&view, &proof, seconds, now, &mut entropy, &core.cluster_key)
-                .map_err(refuse)?;
+            instance_credentials(&view, &proof, seconds, now, &mut entropy, &core.cluster_key);
+        if !given.as_ref().is_err_and(|error| error.reason == Reason::InvalidClientTokenId) {
+            let (kind, provider) =
+                ("AWSService".to_owned(), tidegate_model::resource::EC2.to_owned());
+            let (principal_id, name) = (proof.instance.clone(), proof.instance.clone());
+            audit::call::vouch(
+                core,
+                proof.account.as_u64(),
+                Identity { kind, principal_id, name, provider, ..Identity::default() },
+            )
+            .map_err(refuse)?;
+        }
+        let given = given.map_err(refuse)?;
         let session = &given.session;
         if let Some(group) = sessions::better_at(core, session).map_err(refuse)?
-            && let Some(answer) = from_voter(core, group, &r).await
+            && let Some(answer) = from_voter(core, group, &r, origin).await
         {
+            audit::call::answered_elsewhere();
             return Ok(Response::new(answer));
         }
         let (instance_profile_arn, instance_profile_id) = given.profile;

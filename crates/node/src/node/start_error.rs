@@ -11,6 +11,14 @@ use crate::tls::TlsError;
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
+    /// The node's copy of the audit trail can't be opened.
+    #[error("`{}`: {why}. If it is damaged, move it and the files `-wal` and `-shm` away: the node then fetches the trail from the others", path.display())]
+    Trail {
+        /// The file.
+        path: PathBuf,
+        /// The reason.
+        why: String,
+    },
     /// Its settings.
     #[error("the configuration can't be used")]
     Config(#[from] crate::config::ConfigError),

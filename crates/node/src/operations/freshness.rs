@@ -251,7 +251,10 @@ pub(crate) fn evidence(
         core.metrics.decision_lag.observe(staleness.as_secs_f64());
     }
     let token = core.token(seen, seen.positions_of(groups))?;
-    Ok(Evidence { token, staleness, decision_id: decision_id(core), caller: None })
+    let decision_id = decision_id(core);
+    crate::audit::call::note("decisionId", &decision_id);
+    crate::audit::call::note("token", &token);
+    Ok(Evidence { token, staleness, decision_id, caller: None })
 }
 
 /// The caller as it stands in a view: its key or session must still be good.

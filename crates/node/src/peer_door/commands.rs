@@ -49,7 +49,8 @@ pub(super) fn check_speaker(
         .map_err(|e| Status::invalid_argument(format!("the command can't be read: {e}")))?;
     // Any member may write these into the log, so they are short and rare, and take no client's id.
     let check_small = || {
-        let is_plain = group == GroupId::DIRECTORY && read.request_id.is_empty();
+        let is_plain =
+            group == GroupId::DIRECTORY && read.request_id.is_empty() && read.audit.is_empty();
         require(is_plain && envelope.len() <= OWN_BYTES, "no node says this of itself")?;
         if core.group(group).is_some_and(|group| group.is_leading()) {
             pace(core, peer)

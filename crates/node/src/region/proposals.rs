@@ -48,7 +48,8 @@ pub(crate) fn check(core: &Core, bytes: &Bytes) -> Result<(), ServiceError> {
         Captured::context(&envelope, upgrade::version_of(&view, group)).map_err(unreadable)?;
     let organization = view.organization();
     let state = Arc::clone(state);
-    let caller = Caller { reference, account, group, state, resolved, context, organization };
+    let caller =
+        Caller { reference, account, group, state, resolved, context, organization, witness: None };
     match lift {
         Some(lift) => check_foreign_lift(&view, &caller, lift),
         None => check_set_quota(&view, &caller, envelope.account),

@@ -54,6 +54,18 @@ pub(crate) struct ReasonLabel {
     pub(crate) reason: String,
 }
 
+/// A rule of the audit trail's alarms.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub(crate) struct RuleLabel {
+    pub(crate) rule: String,
+}
+
+/// One of the operator's sinks.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub(crate) struct SinkLabel {
+    pub(crate) sink: String,
+}
+
 fn latencies() -> Histogram {
     Histogram::new(exponential_buckets(0.001, 1.6, 24))
 }
@@ -82,6 +94,11 @@ pub struct Metrics {
     pub(crate) digest_mismatches: Counter,
     pub(crate) merged_records: Counter,
     pub(crate) committed_records: Counter,
+    pub(crate) audit_records: Counter,
+    pub(crate) audit_dropped: Counter,
+    pub(crate) audit_failing: Gauge,
+    pub(crate) audit_alarms: Family<RuleLabel, Counter>,
+    pub(crate) audit_sink_failing: Family<SinkLabel, Gauge>,
 }
 
 impl Metrics {
@@ -105,8 +122,14 @@ impl Metrics {
             digest_mismatches: Counter::default(),
             merged_records: Counter::default(),
             committed_records: Counter::default(),
+            audit_records: Counter::default(),
+            audit_dropped: Counter::default(),
+            audit_failing: Gauge::default(),
+            audit_alarms: Family::default(),
+            audit_sink_failing: Family::default(),
         };
         metrics.register();
+        metrics.register_audit();
         metrics
     }
 
@@ -168,6 +191,31 @@ impl Metrics {
             "Records that this node's groups committed",
             self.committed_records.clone(),
         );
+    }
+
+    fn register_audit(&mut self) {
+        let r = self.registry.sub_registry_with_prefix("tidegate");
+        r.register(
+            "audit_records",
+            "Audit records that this node has signed",
+            self.audit_records.clone(),
+        );
+        r.register("audit_dropped", "Audit records that got no room", self.audit_dropped.clone());
+        r.register(
+            "audit_failing",
+            "1 while the audit trail can't be written",
+            self.audit_failing.clone(),
+        );
+        r.register("audit_alarms", "Alarms of the audit trail, by rule", self.audit_alarms.clone());
+        r.register(
+            "audit_sink_failing",
+            "1 while a sink of the operator fails",
+            self.audit_sink_failing.clone(),
+        );
+        // A counter that appears at 1 shows no increase.
+        for rule in tidegate_audit::alarms::Rule::ALL {
+            self.audit_alarms.get_or_create(&RuleLabel { rule: format!("{rule:?}") }).inc_by(0);
+        }
     }
 
     /// The metrics as Prometheus reads them.

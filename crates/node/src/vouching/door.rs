@@ -139,7 +139,10 @@ impl Vouching {
         let Ok(mut proof) = BatchProof::decode(bytes.clone()) else {
             return forged("its signature can't be read");
         };
-        if !taught && !self.speaks(view, group, proof.node) {
+        if !taught
+            && !self.speaks(view, group, proof.node)
+            && !self.spoke_last(view, group, proof.node)
+        {
             if group == GroupId::DIRECTORY && page.is_some() {
                 self.met_stranger(from, proof.node);
             }

@@ -69,7 +69,10 @@ impl Records for Vouched<'_> {
         }
         let votes = |proof: &Bytes| {
             let signer = BatchProof::decode(proof.clone()).map(|p| p.node);
-            signer.is_ok_and(|node| self.vouching.speaks(&view, group, node))
+            signer.is_ok_and(|node| {
+                self.vouching.speaks(&view, group, node)
+                    || self.vouching.spoke_last(&view, group, node)
+            })
         };
         // The word of who votes no more is believed by nobody.
         match head(self.store, origin, group, position).filter(votes) {

@@ -129,6 +129,9 @@ pub struct CarriedCall {
     /// Where the carrier says that it comes from.
     #[prost(string, tag = "6")]
     pub source: ::prost::alloc::string::String,
+    /// Its arrival at the carrier, for the audit trail.
+    #[prost(message, optional, tag = "7")]
+    pub arrival: ::core::option::Option<Arrival>,
 }
 /// A call to carry.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -525,6 +528,49 @@ pub struct AccountDigest {
     /// As group digests are made, of the account's records alone.
     #[prost(bytes = "bytes", tag = "2")]
     pub digest: ::prost::bytes::Bytes,
+}
+/// The facts of a call that only its first node knows.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Arrival {
+    /// 16 random bytes. The id of the event follows from them.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub event_id: ::prost::bytes::Bytes,
+    /// Milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "2")]
+    pub time: u64,
+    /// The TLS version and the cipher suite, with a space between.
+    #[prost(string, tag = "3")]
+    pub tls: ::prost::alloc::string::String,
+}
+/// A block's place in one node's copy of the trail.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct BlockPlace {
+    /// Its number there.
+    #[prost(uint64, tag = "1")]
+    pub row: u64,
+    /// Its hash.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub name: ::prost::bytes::Bytes,
+}
+/// Asks PullTrail.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PullTrailRequest {
+    /// The last block that the asker was told of.
+    #[prost(message, optional, tag = "1")]
+    pub after: ::core::option::Option<BlockPlace>,
+    /// The names of blocks to give; empty: list those behind `after`.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub wanted: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+}
+/// Answers PullTrail.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct PullTrailResponse {
+    /// The next blocks, in the order of their arrival.
+    #[prost(message, repeated, tag = "1")]
+    pub places: ::prost::alloc::vec::Vec<BlockPlace>,
+    /// The first of the wanted blocks. One that has expired is empty.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub blocks: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
 }
 /// Which of the two lanes a stream is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -1064,6 +1110,31 @@ pub mod peer_service_client {
                 .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "Remember"));
             self.inner.unary(req, path, codec).await
         }
+        /// Lists the blocks of the audit trail that this node has, or gives some of them.
+        pub async fn pull_trail(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PullTrailRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PullTrailResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.peer.v1.PeerService/PullTrail",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidegate.peer.v1.PeerService", "PullTrail"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -1167,6 +1238,14 @@ pub mod peer_service_server {
             request: tonic::Request<super::RememberRequest>,
         ) -> std::result::Result<
             tonic::Response<super::RememberResponse>,
+            tonic::Status,
+        >;
+        /// Lists the blocks of the audit trail that this node has, or gives some of them.
+        async fn pull_trail(
+            &self,
+            request: tonic::Request<super::PullTrailRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PullTrailResponse>,
             tonic::Status,
         >;
     }
@@ -1772,6 +1851,51 @@ pub mod peer_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = RememberSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.peer.v1.PeerService/PullTrail" => {
+                    #[allow(non_camel_case_types)]
+                    struct PullTrailSvc<T: PeerService>(pub Arc<T>);
+                    impl<
+                        T: PeerService,
+                    > tonic::server::UnaryService<super::PullTrailRequest>
+                    for PullTrailSvc<T> {
+                        type Response = super::PullTrailResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PullTrailRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as PeerService>::pull_trail(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PullTrailSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -152,7 +152,16 @@ impl Rig {
         let state = Arc::clone(self.view.account(account).unwrap());
         let resolved = state.resolve(&reference, NOW.0).unwrap();
         let (group, context) = (GroupId(1), Context::default());
-        Caller { reference, account, group, state, resolved, context, organization: None }
+        Caller {
+            reference,
+            account,
+            group,
+            state,
+            resolved,
+            context,
+            organization: None,
+            witness: None,
+        }
     }
 
     fn ask(&self, caller: &Caller, target: Named) -> Result<Quarantine, ServiceError> {

@@ -140,6 +140,7 @@ impl Rig {
         let resolved = state.resolve(&reference, now.0).unwrap();
         let context = Context::default();
         Caller {
+            witness: None,
             reference,
             account,
             group: GroupId(1),

@@ -124,6 +124,15 @@ impl PeerService for Adversary {
         Ok(Response::new(pb::RememberResponse { newest: lie.mark, histories: lie.histories }))
     }
 
+    async fn pull_trail(
+        &self,
+        request: Request<pb::PullTrailRequest>,
+    ) -> Answer<pb::PullTrailResponse> {
+        let mut mind = self.0.lock();
+        mind.counts.add("hostile answers to PullTrail", 1);
+        Ok(Response::new(mind.false_trail(request.get_ref())))
+    }
+
     async fn introduce(&self, _: Request<pb::IntroduceRequest>) -> Answer<pb::IntroduceResponse> {
         Ok(Response::new(pb::IntroduceResponse {
             knows: false,

@@ -161,6 +161,11 @@ impl Mind {
             headers.resize(40_000, pb::Header::default());
         }
         Ok(pb::CarriedCall {
+            arrival: Some(pb::Arrival {
+                event_id: self.noise(),
+                time: self.near(now()),
+                tls: String::new(),
+            }),
             door: self.pick(&[1, 1, 1, 2, 0, 9]),
             method: "POST".to_owned(),
             uri: format!("http://n1:7401{WHO}"),
@@ -234,7 +239,7 @@ impl Adversary {
         let (me, group, other) = self.draw(|m| (m.before.taken, m.group(), m.node()));
         let (node, groups) =
             self.draw(|m| (m.pick(&[me, me, other]), vec![group; m.pick(&[0, 1, 1, 5_000])]));
-        match self.draw(|m| m.random.random_range(0..7)) {
+        match self.draw(|m| m.random.random_range(0..8)) {
             0 => (
                 "ReadIndex",
                 (groups.len() > 1) & door.read_index(pb::ReadIndexRequest { groups }).await.is_ok(),
@@ -258,6 +263,15 @@ impl Adversary {
                 let hello =
                     pb::GossipRequest { frame: Some(pb::gossip_request::Frame::Hello(hello)) };
                 ("Hello", door.gossip(stream::iter([hello])).await.is_ok() && other != me)
+            }
+            5 => {
+                let name = self.draw(Mind::noise);
+                let wanted = vec![name.clone(); groups.len()];
+                let request = pb::PullTrailRequest {
+                    after: Some(pb::BlockPlace { row: other, name }),
+                    wanted,
+                };
+                ("PullTrail", door.pull_trail(request).await.is_ok() && groups.len() > 1)
             }
             _ => {
                 let (frames, readmit) =

@@ -67,6 +67,9 @@ pub(super) async fn answers(
         soon(async || node_answers(node, &before, &wanted, is_over).await)
             .await
             .map_err(|why| format!("at n{node} {why}"))?;
+        if is_over {
+            soon(async || super::trail::check(node, before.taken, wanted.clone()).await).await?;
+        }
     }
     Ok(())
 }

@@ -1,6 +1,6 @@
 //! `tidegate backup` and `tidegate restore`: a running cluster into a file, and a file into a new cluster.
 
-mod place;
+pub(crate) mod place;
 
 use std::{
     collections::{BTreeMap, BTreeSet},

@@ -168,7 +168,7 @@ fn request(
                 );
             }
             Kind::Local => {}
-            Kind::File | Kind::FileOption => {
+            Kind::File | Kind::FileOption | Kind::SecretFile => {
                 if let Some(path) = said.get_one::<String>(field.name) {
                     set(&mut message, field.path, field.name, &read(path)?)?;
                 }

@@ -70,7 +70,7 @@ fn whom(word: &str) -> Whom {
     }
 }
 
-fn refuse_options(globals: &Globals, waits: bool, names: bool) -> Result<(), Failure> {
+pub(super) fn refuse_options(globals: &Globals, waits: bool, names: bool) -> Result<(), Failure> {
     for (given, option) in [
         (globals.consistency.0.is_some(), "--consistency"),
         (globals.wait.is_some() && !waits, "--wait"),

@@ -15,6 +15,8 @@ pub(crate) enum Kind {
     Option,
     /// `--name FILE`, its contents; must be there.
     FileOption,
+    /// `--name FILE`, its contents; may be there.
+    SecretFile,
     /// `--name`.
     Flag,
     /// `--name`; must be there.
@@ -133,6 +135,9 @@ macro_rules! service {
     (Instance) => {
         "workload.v1.InstanceService"
     };
+    (Audit) => {
+        "audit.v1.AuditService"
+    };
     (Sts) => {
         "sts.v1.StsService"
     };
@@ -207,6 +212,9 @@ verbs! {
     "instance" "register" "Registers an instance; its secret is shown once" Instance/RegisterInstance [f("instance_profile_name", "profile-name", Kind::Option, "The instance profile whose role it has"), f("role_name", "role-name", Kind::Option, "Or else the role that it has"), f("region", "region", Kind::Option, "Its region; that of the called node by default")] NONE;
     "instance" "list" "Lists instances" Instance/ListInstances [] ("instances", &["instance_id", "region", "instance_profile_name", "role_name", "create_date"]);
     "instance" "end" "Ends an instance: its secret proves nothing any more" Instance/EndInstance [f("instance_id", "INSTANCE", Kind::Required, "i-…")] NONE;
+    "sink" "create" "Sends the account's records to a bucket or a webhook from now on" Audit/CreateSink [f("sink_name", "NAME", Kind::Required, "Its name"), f("kind", "KIND", Kind::Required, "s3 or webhook"), f("address", "URL", Kind::Required, "The webhook, or https://HOST/BUCKET/PREFIX"), f("region", "region", Kind::Option, "The region of the bucket; us-east-1 by default"), f("access_key_id", "access-key-id", Kind::Option, "The key that writes into the bucket"), f("secret", "secret-file", Kind::SecretFile, "File with that key's secret, or with the webhook's bearer token"), f("alarms_only", "alarms-only", Kind::Flag, "The webhook gets alarms alone")] NONE;
+    "sink" "list" "Lists the sinks that get the account's records, and why one fails" Audit/ListSinks [f("account_id", "account", Kind::Option, "Another account; for operators")] ("sinks", &["sink_name", "kind", "owner", "destination", "node", "last_delivery", "error"]);
+    "sink" "delete" "Deletes a sink of the account" Audit/DeleteSink [f("sink_name", "NAME", Kind::Required, "Its name")] NONE;
     "cluster" "nodes" "Lists the nodes" Cluster/DescribeCluster [] ("nodes", &["id", "region", "peer_address", "client_address"]);
     "cluster" "groups" "Lists the groups and their voters" Cluster/DescribeCluster [] ("groups", &["id", "region", "voters", "leaving", "changing", "apply_version"]);
     "cluster" "register-node" "Lets a node join, before it is started" Cluster/RegisterNode [f("node.id", "NODE", Kind::Required, "Its number, never used before"), f("node.region", "REGION", Kind::Required, "Its region"), f("node.peer_address", "PEER_ADDRESS", Kind::Required, "Where peers call it, host:port"), f("node.client_address", "CLIENT_ADDRESS", Kind::Required, "Where clients call it, host:port")] NONE;
@@ -248,6 +256,7 @@ const NOUNS: &[(&str, &str)] = &[
     ("key", "Access keys"),
     ("hardware-token", "Hardware TOTP tokens for MFA"),
     ("instance", "Instances, whose workloads are given a role's credentials"),
+    ("sink", "Places that get the records of the audit trail"),
     ("cluster", "Nodes, groups and links of the cluster; for operators"),
 ];
 
@@ -260,7 +269,7 @@ fn argument(field: &Field) -> Arg {
         Kind::FileOption => arg.long(field.name).value_name("FILE").required(true),
         Kind::Flag => arg.long(field.name).action(ArgAction::SetTrue),
         Kind::Consent => arg.long(field.name).action(ArgAction::SetTrue).required(true),
-        Kind::Local => arg.long(field.name).value_name("FILE"),
+        Kind::Local | Kind::SecretFile => arg.long(field.name).value_name("FILE"),
         Kind::Tags => arg.long(field.name).value_name("KEY=VALUE").action(ArgAction::Append),
     }
 }

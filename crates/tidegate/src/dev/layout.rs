@@ -428,6 +428,7 @@ fn node_config(
         telemetry: Telemetry::default(),
         federation: Federation::default(),
         links: Vec::new(),
+        audit: tidegate_node::config::audit::Audit::default(),
         relearn: false,
         distrust: None,
     }

@@ -146,6 +146,7 @@ fn carried(address: &str, path: &str, request: &Request<Question>) -> CarryReque
     let message = request.get_ref().encode_to_vec();
     let length = u32::try_from(message.len()).unwrap().to_be_bytes();
     let call = CarriedCall {
+        arrival: None,
         door: Door::Grpc.into(),
         method: "POST".to_owned(),
         uri: format!("{address}{path}"),

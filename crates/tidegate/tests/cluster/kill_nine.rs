@@ -13,6 +13,7 @@ use std::{
     time::Duration,
 };
 
+use crate::audit::{self, Sessions};
 use crate::harness::{Cluster, NODES, Profile, create, eventually, users};
 
 /// Writers that create users until they are told to stop, each through any node.
@@ -126,6 +127,7 @@ async fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn each_node_in_turn_and_then_all_at_once_come_back() {
     let mut cluster = Cluster::running().await;
+    let sessions = Sessions::start(&cluster, &NODES, "web").await;
     let writers = Writers::start(&cluster.profile, &NODES, "t");
     for victim in NODES {
         cluster.kill_nine(victim);
@@ -149,6 +151,11 @@ async fn each_node_in_turn_and_then_all_at_once_come_back() {
     })
     .await;
     let wanted = writers.stop().await;
+    let issued = sessions.issued();
+    drop(sessions);
+    for node in NODES {
+        audit::has_all(&cluster, node, &wanted, &issued).await;
+    }
     check(&cluster, &wanted).await;
     println!("{} acknowledged writes, {before} of them before all nodes were killed", wanted.len());
 }

@@ -12,6 +12,7 @@
 
 mod alone;
 mod asking;
+mod audit;
 mod backup;
 mod bad_input;
 mod black_hole;

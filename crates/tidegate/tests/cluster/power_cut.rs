@@ -13,6 +13,7 @@ use tidegate_proto::common::v1::consistency::Mode;
 use toml::Value;
 
 use crate::{
+    audit::{self, Sessions},
     disk::{self, Mounted},
     harness::{Cluster, eventually, users},
     kill_nine::Writers,
@@ -29,6 +30,7 @@ struct Machine {
     cluster: Cluster,
     /// The file system that holds the image.
     below: Mounted,
+    fsync: bool,
 }
 
 /// What was there after a cut.
@@ -54,12 +56,17 @@ impl Machine {
             let store = settings["store"].as_table_mut().unwrap();
             store.insert("fsync".to_owned(), Value::Boolean(fsync));
         });
-        Ok(Self { cluster, below })
+        Ok(Self { cluster, below, fsync })
     }
 
     fn start(&mut self, at: &Path) {
         let data = at.join("store").to_str().unwrap().to_owned();
+        // Without fsync the store must lose something by itself, so the trail lies elsewhere.
+        let elsewhere = format!("folder = '{}'", self.cluster.path().join("trail").display());
         self.cluster.configure(1, |settings| {
+            if !self.fsync {
+                settings.insert("audit".to_owned(), Value::Table(elsewhere.parse().unwrap()));
+            }
             settings.insert("data".to_owned(), Value::String(data));
         });
         self.cluster.start(1);
@@ -73,13 +80,16 @@ impl Machine {
         let mounted = disk::mount(&image, &self.cluster.path().join("here"), OPTIONS).unwrap();
         self.start(&mounted.at);
         self.cluster.serves(1).await;
+        let sessions = Sessions::start(&self.cluster, &[1], &format!("r{round}")).await;
         let writers = Writers::start(&self.cluster.profile, &[1], &format!("r{round}w"));
         eventually("writes are acknowledged", async || writers.acknowledged().len() >= 20).await;
         tokio::time::sleep(Duration::from_millis(rand::random::<u64>() % 1_000)).await;
         acknowledged.extend(writers.acknowledged());
+        let issued = sessions.issued();
         disk::while_frozen(&self.below, || disk::copy(&image, &copy));
         let later = writers.acknowledged().len();
         self.cluster.kill_nine(1);
+        drop(sessions);
         drop(writers.stop().await);
         drop(mounted);
 
@@ -99,6 +109,9 @@ impl Machine {
             users(&client, Some(Mode::Strong(true))).await.map(|found| there = found).is_ok()
         })
         .await;
+        if self.fsync {
+            audit::has_all(&self.cluster, 1, acknowledged, &issued).await;
+        }
         self.cluster.kill_nine(1);
         let log = fs::read_to_string(self.cluster.log(1)).unwrap();
         assert!(!log.contains("\"level\":\"ERROR\""), "the store did not open clean: {log}");

@@ -362,8 +362,11 @@ async fn a_distrusted_voters_group_is_recovered_though_a_node_lacks_its_end() {
         assert!(done.status.success(), "{done:?}");
     };
     order(&["cluster", "add-group", "4"]);
-    let applied = "tidegate_applied_revision{group=\"5\"}";
-    eventually("n1 has some of the new group", async || cluster.metric(1, applied) > 0).await;
+    eventually("n1 has some of the new group", async || {
+        let status = crate::harness::status(&cluster.profile, 1).await.unwrap_or_default();
+        status.groups.iter().any(|group| group.group == 5 && group.published > 0)
+    })
+    .await;
     order(&["cluster", "distrust", "4", "--yes"]);
     cluster.kill_nine(4);
     cluster.start(2);

@@ -45,6 +45,8 @@ pub(super) async fn assume_role(call: &Stranger<'_>) -> Outcome {
     let throttled = || Refusal::new(Code::Throttling, "Rate exceeded");
     let response =
         call.core.heavy.strangers.read(call.address, read).await.ok_or_else(throttled)??;
+    let (qualifier, subject) = (&response.name_qualifier, &response.identity.subject);
+    call.vouch(account, "SAMLUser", qualifier, &format!("{qualifier}:{subject}"), subject)?;
     if !response.offers(&role_arn, &provider_arn) {
         let message = format!("Not authorized to perform {ACTION}");
         return Err(Refusal::new(Code::AccessDenied, message));

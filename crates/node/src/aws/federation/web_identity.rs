@@ -84,6 +84,8 @@ pub(super) async fn assume_role(call: &Stranger<'_>) -> Outcome {
     );
     let keys = keys.await?;
     let identity = checked.verify(&keys)?;
+    let id = format!("{name}:{}:{}", identity.audience, identity.subject);
+    call.vouch(account, "WebIdentityUser", name, &id, &identity.subject)?;
     let vouched = Vouched {
         action: "sts:AssumeRoleWithWebIdentity",
         provider: &arn,

@@ -153,6 +153,10 @@ impl Conversation {
                 (Err(error), None)
             }
         };
+        if let (Some(question), Ok(answer), Some(evidence)) = (&asked.question, &answer, &evidence)
+        {
+            super::decided(core, &self.caller, question, answer, evidence);
+        }
         let answer = Some(answer_or_error(answer, asked.consistency.as_ref()));
         Ok(AuthorizeStreamResponse { correlation_id: asked.correlation_id, answer, evidence })
     }

@@ -10,10 +10,10 @@ use crate::operations;
 pub(super) use crate::operations::{Subject, own_name};
 
 /// A change that took effect, or, with `validate_only`, would.
-pub(super) struct Done {
+pub(in crate::grpc) struct Done {
     pub(super) account: Arc<AccountState>,
     pub(super) reply: ReplyBox,
-    pub(super) metadata: Option<ResponseMetadata>,
+    pub(in crate::grpc) metadata: Option<ResponseMetadata>,
 }
 
 /// See [`operations::page`].
@@ -28,7 +28,7 @@ pub(in crate::grpc) fn page<T>(
 }
 
 /// See [`operations::mutate`].
-pub(super) async fn mutate(
+pub(in crate::grpc) async fn mutate(
     core: &Core,
     caller: &Caller,
     request_id: String,

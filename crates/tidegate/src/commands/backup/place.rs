@@ -155,6 +155,56 @@ impl Place {
         Ok(found)
     }
 
+    /// The paths of all files below a path of the place.
+    pub(crate) async fn below(&self, path: &str) -> Result<Vec<String>, Failure> {
+        let mut found = Vec::new();
+        match self {
+            Self::Folder(root) => {
+                fs::read_dir(root).map_err(cannot("read", root))?;
+                let mut open = vec![path.to_owned()];
+                while let Some(path) = open.pop() {
+                    let whole = root.join(&path);
+                    if whole.is_file() {
+                        found.push(path);
+                    } else if whole.is_dir() {
+                        for entry in fs::read_dir(&whole).map_err(cannot("read", &whole))? {
+                            open.push(format!("{path}/{}", entry?.file_name().to_string_lossy()));
+                        }
+                    }
+                }
+            }
+            Self::Bucket { store, prefix, .. } => {
+                let mut objects = store.list(Some(&Key::from(format!("{prefix}/{path}"))));
+                while let Some(object) = objects.next().await {
+                    let key = object
+                        .map_err(|e| format!("`{}` can't be read: {}", self.address(""), why(&e)))?
+                        .location;
+                    found.extend(
+                        key.as_ref()
+                            .strip_prefix(prefix.as_ref())
+                            .map(|rest| rest.trim_start_matches('/').to_owned()),
+                    );
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    /// Reads a whole file by such a path.
+    pub(crate) async fn read(&self, path: &str) -> Result<Vec<u8>, Failure> {
+        match self {
+            Self::Folder(root) => {
+                fs::read(root.join(path)).map_err(cannot("read", &root.join(path)))
+            }
+            Self::Bucket { store, prefix, .. } => {
+                let bytes = async {
+                    store.get(&Key::from(format!("{prefix}/{path}"))).await?.bytes().await
+                };
+                Ok(bytes.await.map_err(|e| format!("`{path}` can't be read: {}", why(&e)))?.into())
+            }
+        }
+    }
+
     /// Deletes a backup.
     pub(super) async fn delete(&self, name: &str) -> Result<(), Failure> {
         match self {

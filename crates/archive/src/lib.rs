@@ -1,0 +1,237 @@
+//! One node's copy of the audit trail on disk: the only crate that names `SQLite`.
+//!
+//! The one idea: blocks are stored as they were signed, in the order of their arrival, and the index is
+//! cut into epochs. A write touches only the small index of the last epoch, however long the trail is.
+//!
+//! Invariants:
+//! - a block, its index and the facts that come with it are stored together, and durably;
+//! - a block is stored once, and its row never names another one;
+//! - memory does not grow with the trail.
+
+mod notes;
+mod search;
+#[cfg(test)]
+mod tests;
+mod write;
+
+use std::path::Path;
+
+use bytes::Bytes;
+use parking_lot::{Mutex, MutexGuard};
+use prost::Message as _;
+use rusqlite::{Connection, OptionalExtension as _, Params, Row};
+use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Kind, Name, uuid};
+
+pub use notes::KnownDigest;
+pub use search::{Cursor, Page};
+
+/// The version of `schema.sql`.
+const FORMAT: u32 = 1;
+/// One call of [`Archive::events`] looks at so many blocks.
+const BLOCKS_AT_ONCE: u32 = 4_096;
+
+/// The archive could not be read or written. Nothing was changed.
+#[derive(Debug, thiserror::Error)]
+pub enum ArchiveError {
+    /// The disk is full or fails.
+    #[error("the file of the audit trail can't be used: {0}")]
+    Database(#[from] rusqlite::Error),
+    /// The block of this row is not what was stored.
+    #[error("block {0} of the audit trail is damaged at this node: ask again in a minute")]
+    Damaged(u64),
+    /// A block can't be decoded.
+    #[error(transparent)]
+    Block(#[from] BadBlock),
+    /// A newer build has written the file.
+    #[error("the audit trail has format {0}, which this build does not know")]
+    Format(u32),
+}
+
+type Result<T> = core::result::Result<T, ArchiveError>;
+
+/// A node's own note, such as the cursor of a sink: a name and a value.
+pub type Fact = (String, Vec<u8>);
+
+/// The trail of one node. Every method may wait for the disk.
+#[derive(Debug)]
+pub struct Archive {
+    writer: Mutex<Connection>,
+    /// Searches use it, so that they hold up no write. An archive in memory has none.
+    reader: Option<Mutex<Connection>>,
+}
+
+/// All rows of a query.
+fn rows<T>(db: &Connection, sql: &str, values: impl Params) -> Result<Vec<T>>
+where
+    T: for<'r> TryFrom<&'r Row<'r>, Error = rusqlite::Error>,
+{
+    let mut statement = db.prepare_cached(sql)?;
+    Ok(statement.query_map(values, |row| T::try_from(row))?.collect::<rusqlite::Result<_>>()?)
+}
+
+/// The first column of a query's first row.
+fn value<T: rusqlite::types::FromSql>(
+    db: &Connection,
+    sql: &str,
+    values: impl Params,
+) -> Result<Option<T>> {
+    Ok(db.prepare_cached(sql)?.query_row(values, |row| row.get(0)).optional()?)
+}
+
+fn run(db: &Connection, sql: &str, values: impl Params) -> Result<usize> {
+    Ok(db.prepare_cached(sql)?.execute(values)?)
+}
+
+/// Reads a block, and holds it against its name. `None`: it has expired.
+fn block(db: &Connection, row: u64) -> Result<Option<Block>> {
+    let found = rows::<(Name, Vec<u8>)>(
+        db,
+        "SELECT name, bytes FROM blocks JOIN bodies USING (row) WHERE row = ?",
+        [row],
+    )?;
+    let Some((name, bytes)) = found.into_iter().next() else { return Ok(None) };
+    let block = Block::decode(Bytes::from(bytes)).ok().filter(|block| block.name() == name);
+    Ok(Some(block.ok_or(ArchiveError::Damaged(row))?))
+}
+
+impl Archive {
+    /// Opens the file, or makes it. Without `fsync` a power cut may lose or damage it.
+    pub fn open(file: &Path, fsync: bool) -> Result<Self> {
+        let writer = Connection::open(file)?;
+        writer.pragma_update(None, "synchronous", if fsync { "FULL" } else { "OFF" })?;
+        let archive = Self::over(writer)?;
+        Ok(Self { reader: Some(Mutex::new(Connection::open(file)?)), ..archive })
+    }
+
+    /// An archive for a node without a disk. It keeps only the last epochs.
+    pub fn in_memory() -> Result<Self> {
+        Self::over(Connection::open_in_memory()?)
+    }
+
+    fn over(db: Connection) -> Result<Self> {
+        db.set_prepared_statement_cache_capacity(64);
+        match value(&db, "PRAGMA user_version", [])?.unwrap_or(0) {
+            0 => db.execute_batch(include_str!("schema.sql"))?,
+            FORMAT => {}
+            other => return Err(ArchiveError::Format(other)),
+        }
+        // 8 MiB hold the index of the last epochs.
+        db.execute_batch("PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = MEMORY")?;
+        Ok(Self { writer: Mutex::new(db), reader: None })
+    }
+
+    fn reader(&self) -> MutexGuard<'_, Connection> {
+        self.reader.as_ref().unwrap_or(&self.writer).lock()
+    }
+
+    /// The value of a fact.
+    pub fn fact(&self, name: &str) -> Result<Option<Vec<u8>>> {
+        value(&self.writer.lock(), "SELECT value FROM facts WHERE name = ?", [name])
+    }
+
+    /// Up to `limit` facts whose names begin with `prefix` and lie behind `after`.
+    pub fn facts(&self, prefix: &str, after: &str, limit: usize) -> Result<Vec<Fact>> {
+        let sql = "SELECT name, value FROM facts WHERE name > max(?1, ?2) AND name < ?1 || '~' ORDER BY name LIMIT ?3";
+        rows(&self.writer.lock(), sql, (prefix, after, limit))
+    }
+
+    /// Forgets a damaged block, so that a peer's copy can take its place. Its bytes stay in the file.
+    pub fn set_aside(&self, row: u64) -> Result<()> {
+        let db = self.writer.lock();
+        run(&db, "DELETE FROM digests WHERE row = ?", [row])?;
+        run(&db, "DELETE FROM blocks WHERE row = ?", [row]).map(drop)
+    }
+
+    /// The row of the block that arrived last.
+    pub fn end(&self) -> Result<u64> {
+        Ok(value(&self.writer.lock(), "SELECT row FROM blocks ORDER BY row DESC LIMIT 1", [])?
+            .unwrap_or(0))
+    }
+
+    /// The rows and names of the blocks behind a row. If that row has another name, this file was
+    /// replaced since the asker saw it, and the list begins anew.
+    pub fn names_after(&self, row: u64, name: &[u8], limit: usize) -> Result<Vec<(u64, Name)>> {
+        let db = self.writer.lock();
+        let known = value(&db, "SELECT row FROM blocks WHERE name = ?", [name])?;
+        let after = if known == Some(row) { row } else { 0 };
+        rows(&db, "SELECT row, name FROM blocks WHERE row > ? ORDER BY row LIMIT ?", (after, limit))
+    }
+
+    /// True if the block is here.
+    pub fn has(&self, name: &[u8]) -> Result<bool> {
+        Ok(value::<u64>(&self.writer.lock(), "SELECT row FROM blocks WHERE name = ?", [name])?
+            .is_some())
+    }
+
+    /// An encoded block, for a peer.
+    pub fn encoded(&self, name: &[u8]) -> Result<Option<Vec<u8>>> {
+        value(
+            &self.writer.lock(),
+            "SELECT bytes FROM blocks JOIN bodies USING (row) WHERE name = ?",
+            [name],
+        )
+    }
+
+    /// For each event, the nodes that have signed one with its id, and the kinds of their blocks.
+    pub fn signers<'e>(
+        &self,
+        events: impl Iterator<Item = &'e Event>,
+    ) -> Result<Vec<Vec<(u64, Kind)>>> {
+        let mut db = self.writer.lock();
+        let db = db.transaction()?;
+        let mut statement = db.prepare_cached(
+            "SELECT node, kind FROM epochs INDEXED BY epochs_by_time
+             CROSS JOIN terms ON terms.epoch = epochs.epoch AND term = ?1 CROSS JOIN blocks USING (row)
+             WHERE epochs.newest >= ?2 AND epochs.oldest <= ?2",
+        )?;
+        let signer = |row: &Row<'_>| {
+            Ok((row.get(0)?, Kind::try_from(row.get::<_, i32>(1)?).unwrap_or_default()))
+        };
+        let of = |event: &Event| {
+            let term = Attribute::EventId.term(event.account, &uuid(&event.id));
+            statement.query_map((term, event.time.cast_signed()), signer)?.collect()
+        };
+        Ok(events.map(of).collect::<rusqlite::Result<_>>()?)
+    }
+
+    /// The events of the blocks behind row `after` and up to row `upto`, in the order of their arrival:
+    /// those of one account from the time `since` on, or with account 0 those of all. It stops when it
+    /// has read `bytes_max`, and gives the row up to which it has come.
+    pub fn events(
+        &self,
+        after: u64,
+        upto: u64,
+        (account, since): (u64, u64),
+        bytes_max: usize,
+    ) -> Result<(Vec<Found>, u64)> {
+        let [management, data] =
+            ["Management", "Data"].map(|name| Attribute::Category.term(account, name));
+        let sql = "SELECT row, blocks.newest >= ?7 AND (?3 = 0 OR NOT is_indexed OR EXISTS (
+                SELECT 1 FROM terms WHERE terms.epoch = blocks.epoch AND term IN (?4, ?5) AND terms.row = blocks.row))
+            FROM blocks CROSS JOIN epochs USING (epoch) WHERE row > ?1 AND row <= ?2 ORDER BY row LIMIT ?6";
+        let listed: Vec<(u64, bool)> = rows(
+            &self.reader(),
+            sql,
+            (after, upto, account, management, data, BLOCKS_AT_ONCE, since),
+        )?;
+        let (mut events, mut bytes, mut reached) = (Vec::new(), 0, upto);
+        for (row, is_wanted) in listed {
+            reached = row;
+            if !is_wanted {
+                continue;
+            }
+            let Some(block) = block(&self.reader(), row)? else { continue };
+            for (place, encoded) in (0..).zip(block.contents()?.events) {
+                bytes += encoded.len().max(size_of::<Found>());
+                let event = Event::decode(&encoded[..]).map_err(|_| BadBlock)?;
+                if (account == 0 || account == event.account) && event.time >= since {
+                    events.push(block.found(place, event));
+                }
+            }
+            if bytes >= bytes_max {
+                break;
+            }
+        }
+        Ok((events, reached))
+    }
+}

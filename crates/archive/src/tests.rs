@@ -1,0 +1,135 @@
+//! The archive beside a plain list of events.
+
+use proptest::prelude::*;
+use tidegate_audit::{Filter, Identity, Opened};
+
+use super::*;
+
+fn event(id: u16, time: u64) -> Event {
+    Event {
+        id: id.to_be_bytes().repeat(8).into(),
+        time,
+        account: 1 + u64::from(id % 2),
+        name: format!("Call{}", id % 3),
+        identity: Identity { name: format!("user{}", id % 5), ..Identity::default() },
+        ..Event::default()
+    }
+}
+
+fn blocks(node: u64, kind: Kind, events: Vec<Event>) -> Vec<Opened> {
+    Block { node, kind: kind.into(), ..Block::default() }.filled(events)
+}
+
+fn filter() -> Filter {
+    Filter { account: 1, times: 0..=u64::MAX, attributes: Vec::new() }
+}
+
+fn all(archive: &Archive, filter: &Filter, limit: usize) -> Vec<Found> {
+    let (mut found, mut cursor) = (Vec::new(), None);
+    loop {
+        let page = archive.search(filter, cursor, limit, |node| node <= 3).unwrap();
+        assert!(page.events.len() <= limit && (cursor.is_none() || page.next < cursor));
+        found.extend(page.events);
+        cursor = page.next;
+        if cursor.is_none() {
+            return found;
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+    #[test]
+    fn pages_hold_each_match_once_and_in_order(
+        arrivals in prop::collection::vec((0_u64..60, prop::collection::vec((0_u16..90, 0_u64..4), 1..12)), 1..40),
+        limit in 1_usize..20, attributes in 0_usize..3, from in 0_u64..30, cold in 0_u64..90,
+    ) {
+        let (archive, mut expected) = (Archive::in_memory().unwrap(), Vec::new());
+        for (start, events) in arrivals {
+            let events: Vec<_> = events.into_iter().map(|(id, later)| event(id, start + later)).collect();
+            expected.extend(events.clone());
+            archive.append(&blocks(1, Kind::Calls, events), &[], 100).unwrap();
+        }
+        while archive.expire(cold, 0).unwrap() {}
+        let named = [(Attribute::EventName, "Call1".to_owned()), (Attribute::Username, "USER4".to_owned())];
+        let filter = Filter { times: from..=55, attributes: named[..attributes].to_vec(), ..filter() };
+        expected.retain(|e| e.account == 1 && (from..=55).contains(&e.time));
+        expected.retain(|e| (attributes < 1 || e.name == "Call1") && (attributes < 2 || e.identity.name == "user4"));
+        expected.sort_by_key(|e| core::cmp::Reverse((e.time, e.essence())));
+        expected.dedup();
+        let found: Vec<_> = all(&archive, &filter, limit).into_iter().map(|found| found.event).collect();
+        prop_assert_eq!(found, expected);
+    }
+}
+
+#[test]
+fn no_node_hides_anothers_event_under_its_id() {
+    let archive = Archive::in_memory().unwrap();
+    let signers = |node, kind, event| {
+        archive.append(&blocks(node, kind, vec![event]), &[], 9).unwrap();
+        all(&archive, &filter(), 1)
+            .iter()
+            .map(|found| found.node)
+            .collect::<std::collections::BTreeSet<_>>()
+    };
+    assert_eq!(signers(5, Kind::Calls, event(0, 7)), [5].into());
+    assert_eq!(signers(2, Kind::Recovered, event(0, 7)), [2].into());
+    assert_eq!(signers(1, Kind::Calls, event(0, 7)), [1].into());
+    assert_eq!(
+        signers(4, Kind::Calls, Event { name: "Harmless".into(), ..event(0, 7) }),
+        [1, 4].into()
+    );
+    let known = archive.signers([event(0, 7), event(2, 7)].iter()).unwrap();
+    assert!(known[0].contains(&(2, Kind::Recovered)) && known[1].is_empty());
+}
+
+#[test]
+fn strangers_push_out_only_strangers() {
+    let archive = Archive::in_memory().unwrap();
+    for time in 0..9 {
+        let kind = if time == 0 { Kind::Calls } else { Kind::Strangers };
+        archive.append(&blocks(1, kind, vec![event(0, time)]), &[], 9).unwrap();
+    }
+    assert_eq!(
+        all(&archive, &filter(), 9).iter().map(|f| f.event.time).collect::<Vec<_>>(),
+        [8, 7, 6, 0]
+    );
+    let indexed = value(&archive.reader(), "SELECT count(DISTINCT row) FROM terms", []).unwrap();
+    assert_eq!(indexed, Some(write::STRANGERS_MAX + 1));
+}
+
+#[test]
+fn a_file_keeps_blocks_until_they_expire_and_notices_a_change() {
+    const DAY: u64 = 86_400_000;
+    let folder = tempfile::tempdir().unwrap();
+    let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
+    for (time, now) in [(DAY, DAY), (9_000 * DAY, 2 * DAY), (9 * DAY, 9 * DAY)] {
+        let blocks = blocks(1, Kind::Calls, vec![event(0, time)]);
+        assert_eq!(open().append(&blocks, &[], now).unwrap(), [true]);
+        assert_eq!(open().append(&blocks, &[], now).unwrap(), [false]);
+    }
+    let archive = open();
+    let names = archive.names_after(0, b"", 9).unwrap();
+    assert_eq!(archive.names_after(2, &names[1].1, 9).unwrap(), names[2..]);
+    assert_eq!(archive.names_after(2, &names[0].1, 9).unwrap(), names, "the file was replaced");
+    while archive.expire(5 * DAY, 5 * DAY).unwrap() {}
+    assert_eq!(archive.events(0, 9, (1, 0), 1 << 20).unwrap().0.len(), 1);
+    let other = blocks(1, Kind::Calls, vec![event(2, 9 * DAY)]).remove(0).block;
+    run(&archive.writer.lock(), "UPDATE bodies SET bytes = ?", [other.encode_to_vec()]).unwrap();
+    assert!(matches!(archive.search(&filter(), None, 9, |_| true), Err(ArchiveError::Damaged(3))));
+    archive.set_aside(3).unwrap();
+    archive.append(&blocks(1, Kind::Calls, vec![event(0, 9 * DAY)]), &[], 9 * DAY).unwrap();
+    assert_eq!(all(&archive, &filter(), 9).len(), 1);
+}
+
+#[test]
+fn a_replicas_wide_blocks_break_no_search() {
+    let archive = Archive::in_memory().unwrap();
+    archive.append(&blocks(1, Kind::Calls, vec![event(0, 7)]), &[], 9).unwrap();
+    for id in 0..200 {
+        archive
+            .append(&blocks(5, Kind::Calls, vec![event(id, 0), event(id, 1 << 50)]), &[], 9)
+            .unwrap();
+    }
+    assert_eq!(all(&archive, &Filter { times: 5..=9, ..filter() }, 9).len(), 1);
+}

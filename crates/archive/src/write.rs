@@ -1,0 +1,126 @@
+//! Adds blocks, and lets old ones go.
+
+use prost::Message as _;
+use rusqlite::Connection;
+use tidegate_audit::{Kind, Opened, terms};
+
+use crate::{Archive, Fact, Result, block, notes, rows, run, value};
+
+/// The weight of an epoch: its events, and some for each block. Its index then has about a megabyte,
+/// which one write may touch all over.
+const EPOCH_WEIGHT: usize = if cfg!(test) { 64 } else { 16_384 };
+const BLOCK_WEIGHT: usize = 3;
+/// An epoch expires as a whole, so it ends after a day.
+const EPOCH_MILLIS: u64 = 86_400_000;
+/// Epochs of an archive in memory.
+const EPOCHS_IN_MEMORY: u32 = 8;
+/// Minutes with failed authentications that are kept of each node: a week of an unbroken attack.
+pub(crate) const STRANGERS_MAX: u32 = if cfg!(test) { 3 } else { 10_080 };
+
+/// Puts a block with these times into the last epoch, or begins one.
+fn epoch(db: &Connection, (oldest, newest): (u64, u64), weight: usize, now: u64) -> Result<u64> {
+    let sql = "UPDATE epochs SET oldest = min(oldest, ?1), newest = max(newest, ?2), weight = weight + ?3
+        WHERE epoch = (SELECT max(epoch) FROM epochs) AND is_indexed AND weight < ?5 AND abs(?4 - began) < ?6";
+    if run(db, sql, (oldest, newest, weight, now, EPOCH_WEIGHT, EPOCH_MILLIS))? == 0 {
+        run(db, "INSERT INTO epochs VALUES (NULL, ?, ?, ?, ?, 1)", (now, oldest, newest, weight))?;
+    }
+    Ok(value(db, "SELECT max(epoch) FROM epochs", [])?.unwrap_or_default())
+}
+
+fn insert(db: &Connection, opened: &Opened, now: u64) -> Result<bool> {
+    let Opened { block, name, events, .. } = opened;
+    if value::<u64>(db, "SELECT row FROM blocks WHERE name = ?", [name])?.is_some() {
+        return Ok(false);
+    }
+    let times = || events.iter().map(|event| event.time);
+    let (oldest, newest) =
+        (times().min().unwrap_or(block.sealed), times().max().unwrap_or(block.sealed));
+    let epoch = epoch(db, (oldest, newest), events.len() + BLOCK_WEIGHT, now)?;
+    run(
+        db,
+        "INSERT INTO blocks VALUES (NULL, ?, ?, ?, ?, ?, ?)",
+        (name, epoch, block.node, block.kind, oldest, newest),
+    )?;
+    let row = db.last_insert_rowid();
+    run(db, "INSERT INTO bodies VALUES (?, ?)", (row, block.encode_to_vec()))?;
+    let mut index = db.prepare_cached("INSERT INTO terms VALUES (?, ?, ?, ?)")?;
+    for same in terms(events).chunk_by(|a, b| a.0 == b.0) {
+        let places: Vec<u8> = same.iter().map(|(_, place)| *place).collect();
+        index.execute((epoch, same.first().map(|(term, _)| term), row, places))?;
+    }
+    notes::insert(db, row, opened)?;
+    if block.kind() == Kind::Strangers {
+        trim_strangers(db, block.node)?;
+    }
+    Ok(true)
+}
+
+/// Failed authentications have a place of fixed size: the oldest minute gives way.
+fn trim_strangers(db: &Connection, node: u64) -> Result<()> {
+    let sql = "SELECT row, epoch FROM blocks WHERE kind = 2 AND node = ? ORDER BY newest DESC LIMIT 1 OFFSET ?";
+    for (row, epoch) in rows::<(u64, u64)>(db, sql, (node, STRANGERS_MAX))? {
+        // The terms of a damaged block go with their epoch.
+        let opened = block(db, row).ok().flatten().and_then(|block| block.open().ok());
+        for (term, _) in opened.iter().flat_map(|opened| terms(&opened.events)) {
+            run(
+                db,
+                "DELETE FROM terms WHERE epoch = ? AND term = ? AND row = ?",
+                (epoch, term, row),
+            )?;
+        }
+        run(db, "DELETE FROM bodies WHERE row = ?", [row])?;
+        run(db, "DELETE FROM blocks WHERE row = ?", [row])?;
+    }
+    Ok(())
+}
+
+impl Archive {
+    /// Stores blocks and facts, all or none. Says of each block whether it is new.
+    /// `now` is in milliseconds since the Unix epoch.
+    pub fn append(&self, blocks: &[Opened], facts: &[Fact], now: u64) -> Result<Vec<bool>> {
+        let mut db = self.writer.lock();
+        let db = db.transaction()?;
+        let new = blocks.iter().map(|opened| insert(&db, opened, now)).collect::<Result<_>>()?;
+        for (name, value) in facts {
+            run(&db, "REPLACE INTO facts VALUES (?, ?)", (name, value))?;
+        }
+        db.commit()?;
+        Ok(new)
+    }
+
+    /// Drops the index of one epoch from before `search_from`, and all of one from before `keep_from`.
+    /// False if there was none.
+    pub fn expire(&self, search_from: u64, keep_from: u64) -> Result<bool> {
+        let mut db = self.writer.lock();
+        let db = db.transaction()?;
+        // An event with a time in the far future does not keep its epoch.
+        let sql =
+            "SELECT epoch FROM epochs WHERE is_indexed AND min(newest, began + ?) < ? LIMIT 1";
+        let cold: Option<u64> = value(&db, sql, (EPOCH_MILLIS, search_from))?;
+        let sql = "SELECT epoch FROM epochs WHERE min(newest, began + ?) < ?
+            OR (? AND epoch <= (SELECT max(epoch) FROM epochs) - ?) LIMIT 1";
+        let over: Option<u64> =
+            value(&db, sql, (EPOCH_MILLIS, keep_from, self.reader.is_none(), EPOCHS_IN_MEMORY))?;
+        for epoch in cold.into_iter().chain(over) {
+            run(&db, "DELETE FROM terms WHERE epoch = ?", [epoch])?;
+            run(&db, "UPDATE epochs SET is_indexed = 0 WHERE epoch = ?", [epoch])?;
+        }
+        if let Some(epoch) = over {
+            for table in ["bodies", "digests", "witnesses", "blocks"] {
+                run(
+                    &db,
+                    &format!(
+                        "DELETE FROM {table} WHERE row IN (SELECT row FROM blocks WHERE epoch = ?)"
+                    ),
+                    [epoch],
+                )?;
+            }
+            run(&db, "DELETE FROM epochs WHERE epoch = ?", [epoch])?;
+            run(&db, "DELETE FROM statuses WHERE time < ?", [keep_from])?;
+            // Gives the pages back to the file system, one for each row of its answer.
+            rows::<()>(&db, "PRAGMA incremental_vacuum", [])?;
+        }
+        db.commit()?;
+        Ok(cold.or(over).is_some())
+    }
+}

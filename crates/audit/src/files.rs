@@ -1,0 +1,250 @@
+//! Log files and chained digests in `CloudTrail`'s layout, as `aws cloudtrail validate-logs` reads them.
+
+use std::io::{self, Read as _, Write as _};
+
+use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use tidegate_authn::{SigningError, TokenKey, payload_hash};
+use tidegate_policy::UnixMillis;
+
+use crate::Found;
+
+/// The algorithm of a digest's signature.
+pub const SIGNATURE_ALGORITHM: &str = "SHA256withRSA";
+/// Unpacked bytes of a file that is verified. Nodes write much less.
+const FILE_BYTES_MAX: u64 = 256 << 20;
+
+/// The place of one account's files in a sink.
+#[derive(Clone, Copy, Debug)]
+pub struct Layout<'a> {
+    /// The bucket.
+    pub bucket: &'a str,
+    /// The path before `AWSLogs`; may be empty.
+    pub prefix: &'a str,
+    /// The name of the trail.
+    pub trail: &'a str,
+    /// The region of the node that writes.
+    pub region: &'a str,
+    /// The account.
+    pub account: u64,
+}
+
+/// A file to deliver.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct File {
+    /// Its key in the bucket.
+    pub key: String,
+    /// Its unpacked text.
+    pub text: String,
+    /// A digest's signature in hexadecimal; empty for a log file.
+    pub signature: String,
+}
+
+/// A log file as a digest lists it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct LogFile {
+    s3_bucket: String,
+    /// Its key in the bucket.
+    pub s3_object: String,
+    /// SHA-256 of its unpacked text, in hexadecimal.
+    pub hash_value: String,
+    hash_algorithm: String,
+    newest_event_time: String,
+    oldest_event_time: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Link {
+    bucket: String,
+    key: String,
+    hash: String,
+    signature: String,
+}
+
+/// One account's chain of digests in one sink.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Chain {
+    /// The start of the open period, in milliseconds since the Unix epoch; 0: the chain is new.
+    pub start: u64,
+    /// The files of that period.
+    pub files: Vec<LogFile>,
+    previous: Option<Link>,
+}
+
+/// The fingerprint of a public key in PKCS #1.
+pub fn fingerprint(public_key: &[u8]) -> String {
+    payload_hash(public_key).chars().take(32).collect()
+}
+
+/// A time as the names of files have it: `20261218T1000`.
+pub fn minute(time: u64) -> String {
+    UnixMillis(time).to_string().replace(['-', ':'], "").chars().take(13).collect()
+}
+
+/// The part of a key behind the sink's prefix.
+pub fn below_prefix(key: &str) -> &str {
+    key.rfind("AWSLogs/").and_then(|at| key.get(at..)).unwrap_or(key)
+}
+
+/// The records of events, as log files and webhooks have them.
+pub fn records(events: &[Found]) -> String {
+    let all: Vec<String> = events.iter().map(|found| found.record().to_string()).collect();
+    format!("{{\"Records\":[{}]}}", all.join(","))
+}
+
+/// Packs a file.
+pub fn gzip(text: &str) -> io::Result<Vec<u8>> {
+    let mut packer = GzEncoder::new(Vec::new(), Compression::fast());
+    packer.write_all(text.as_bytes())?;
+    packer.finish()
+}
+
+/// Unpacks a file. `None` also if bytes follow the stream: other readers would take them for records.
+pub fn gunzip(mut bytes: &[u8]) -> Option<Vec<u8>> {
+    let mut plain = Vec::new();
+    GzDecoder::new(&mut bytes).take(FILE_BYTES_MAX).read_to_end(&mut plain).ok()?;
+    bytes.is_empty().then_some(plain)
+}
+
+fn sign(
+    key: &TokenKey,
+    end: &str,
+    place: &str,
+    text: &str,
+    previous: Option<&str>,
+) -> Result<String, SigningError> {
+    let lines = [end, place, &payload_hash(text.as_bytes()), previous.unwrap_or("null")];
+    key.sign_bytes(lines.join("\n").as_bytes()).map(hex::encode)
+}
+
+impl Layout<'_> {
+    fn key(&self, kind: &str, time: u64, rest: &str) -> String {
+        let Self { prefix, region, account, .. } = self;
+        let day: String = UnixMillis(time).to_string().replace('-', "/").chars().take(10).collect();
+        let slash = if prefix.is_empty() { "" } else { "/" };
+        format!(
+            "{prefix}{slash}AWSLogs/{account:012}/{kind}/{region}/{day}/{account:012}_{kind}_{region}_{rest}.json.gz"
+        )
+    }
+}
+
+impl Chain {
+    /// Makes a log file, and notes it for the next digest. The same events and time give the same
+    /// file, so a delivery can be repeated.
+    pub fn log(&mut self, layout: &Layout<'_>, events: &[Found], time: u64) -> File {
+        let text = records(events);
+        let hash_value = payload_hash(text.as_bytes());
+        let key = layout.key("CloudTrail", time, &format!("{}Z_{hash_value:.16}", minute(time)));
+        let times = || events.iter().map(|found| found.event.time);
+        self.files.push(LogFile {
+            s3_bucket: layout.bucket.to_owned(),
+            s3_object: key.clone(),
+            hash_value,
+            hash_algorithm: "SHA-256".to_owned(),
+            newest_event_time: UnixMillis(times().max().unwrap_or(time)).to_string(),
+            oldest_event_time: UnixMillis(times().min().unwrap_or(time)).to_string(),
+        });
+        if self.start == 0 {
+            self.start = time.saturating_sub(1_000);
+        }
+        File { key, text, signature: String::new() }
+    }
+
+    /// Ends the open period with a signed digest.
+    pub fn close(
+        &mut self,
+        layout: &Layout<'_>,
+        signer: &TokenKey,
+        end: u64,
+    ) -> Result<File, SigningError> {
+        let Layout { bucket, trail, region, account, .. } = *layout;
+        let rest = format!("{trail}_{region}_{}{:02}Z", minute(end), end / 1_000 % 60);
+        let key = layout.key("CloudTrail-Digest", end, &rest);
+        let (previous, end_time) = (self.previous.as_ref(), UnixMillis(end).to_string());
+        let digest = json!({
+            "awsAccountId": format!("{account:012}"),
+            "digestStartTime": UnixMillis(self.start).to_string(),
+            "digestEndTime": end_time,
+            "digestS3Bucket": bucket,
+            "digestS3Object": key,
+            "digestPublicKeyFingerprint": fingerprint(signer.public_key()),
+            "digestSignatureAlgorithm": SIGNATURE_ALGORITHM,
+            "newestEventTime": self.files.iter().map(|file| &file.newest_event_time).max(),
+            "oldestEventTime": self.files.iter().map(|file| &file.oldest_event_time).min(),
+            "previousDigestS3Bucket": previous.map(|link| &link.bucket),
+            "previousDigestS3Object": previous.map(|link| &link.key),
+            "previousDigestHashValue": previous.map(|link| &link.hash),
+            "previousDigestHashAlgorithm": previous.map(|_| "SHA-256"),
+            "previousDigestSignature": previous.map(|link| &link.signature),
+            "logFiles": self.files,
+        });
+        let text = digest.to_string();
+        let signature = sign(
+            signer,
+            &end_time,
+            &format!("{bucket}/{key}"),
+            &text,
+            previous.map(|link| &*link.signature),
+        )?;
+        let hash = payload_hash(text.as_bytes());
+        let link = Link {
+            bucket: bucket.to_owned(),
+            key: key.clone(),
+            hash,
+            signature: signature.clone(),
+        };
+        *self = Self { start: end, files: Vec::new(), previous: Some(link) };
+        Ok(File { key, text, signature })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use base64::prelude::{BASE64_STANDARD, Engine as _};
+    use serde_json::Value;
+    use tidegate_authn::JwsAlgorithm;
+
+    use super::*;
+
+    #[test]
+    fn digests_are_those_that_the_aws_cli_accepted() {
+        let vector: Value = serde_json::from_str(include_str!("../testdata/digests.json")).unwrap();
+        let bytes = |name: &str| BASE64_STANDARD.decode(vector[name].as_str().unwrap()).unwrap();
+        let key = TokenKey::from_pkcs8(JwsAlgorithm::Rs256, &bytes("test_key_pkcs8")).unwrap();
+        assert_eq!(key.public_key(), bytes("public_key_pkcs1_der_base64"));
+        let layout = Layout {
+            bucket: "audit",
+            prefix: "",
+            trail: "main",
+            region: "eu-central-1",
+            account: 123_456_789_012,
+        };
+        for case in vector["digests"].as_array().unwrap() {
+            let text = case["digest_uncompressed"].as_str().unwrap();
+            let theirs: Value = serde_json::from_str(text).unwrap();
+            let end = theirs["digestEndTime"].as_str().unwrap();
+            let millis = tidegate_policy::parse_date(end).unwrap().cast_unsigned();
+            let file = Chain::default().close(&layout, &key, millis).unwrap();
+            assert_eq!(file.key, case["digest_key"]);
+            let ours: Value = serde_json::from_str(&file.text).unwrap();
+            assert!(ours.as_object().unwrap().keys().eq(theirs.as_object().unwrap().keys()));
+            let signed = sign(
+                &key,
+                end,
+                &format!("audit/{}", file.key),
+                text,
+                theirs["previousDigestSignature"].as_str(),
+            );
+            assert_eq!(signed.unwrap(), case["x-amz-meta-signature"]);
+        }
+    }
+
+    #[test]
+    fn a_second_stream_behind_a_file_is_a_change() {
+        let packed = gzip("{}").unwrap();
+        assert_eq!(gunzip(&packed).unwrap(), b"{}");
+        assert_eq!(gunzip(&packed.repeat(2)), None);
+    }
+}

@@ -1,0 +1,236 @@
+//! Formats an event as `CloudTrail` does, field by field.
+
+use serde_json::{Map, Value, json};
+use tidegate_authn::merkle;
+use tidegate_policy::UnixMillis;
+
+use crate::{Check, Event, Identity, event::short_name, resource_type, uuid};
+
+/// An event with its place in the trail.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Found {
+    /// The event.
+    pub event: Event,
+    /// The node that signed it.
+    pub node: u64,
+    /// Its number among that node's events.
+    pub sequence: u64,
+    /// True if a voter made it from the group's log, since the node that was called left none.
+    pub is_recovered: bool,
+}
+
+/// Leaves out the members of an object that say nothing.
+fn without_empty(mut object: Value) -> Value {
+    if let Some(members) = object.as_object_mut() {
+        members.retain(|_, v| !(v.is_null() || v == "" || v.as_array().is_some_and(Vec::is_empty)));
+    }
+    object
+}
+
+fn depth(value: &Value) -> usize {
+    let deepest = match value {
+        Value::Array(items) => items.iter().map(depth).max(),
+        Value::Object(members) => members.values().map(depth).max(),
+        _ => None,
+    };
+    1 + deepest.unwrap_or(0)
+}
+
+/// Reads an event's members. Deep ones stay a text: they would make a whole file unreadable.
+fn parsed(text: &str) -> Value {
+    let value = serde_json::from_str(text).unwrap_or_default();
+    if depth(&value) > 16 { json!({ "unparsed": text }) } else { value }
+}
+
+fn account(number: u64) -> Option<String> {
+    (number != 0).then(|| format!("{number:012}"))
+}
+
+fn session_context(who: &Identity) -> Value {
+    let kind = match resource_type(&who.issuer_arn) {
+        "AWS::IAM::Role" => "Role",
+        "AWS::IAM::User" => "IAMUser",
+        _ => "Root",
+    };
+    let issuer = without_empty(json!({
+        "type": kind,
+        "principalId": who.issuer_id,
+        "arn": who.issuer_arn,
+        "accountId": account(who.account),
+        "userName": (kind != "Root").then(|| short_name(&who.issuer_arn)),
+    }));
+    let federation = json!({ "federatedProvider": who.provider, "attributes": {} });
+    without_empty(json!({
+        "sessionIssuer": (!who.issuer_arn.is_empty()).then_some(issuer),
+        "attributes": {
+            "creationDate": UnixMillis(who.issued).to_string(),
+            "mfaAuthenticated": who.has_mfa.to_string(),
+        },
+        "sourceIdentity": who.source_identity,
+        "webIdFederationData": who.provider.contains(":oidc-provider/").then_some(federation),
+    }))
+}
+
+fn user_identity(who: &Identity) -> Value {
+    let is_vouched = matches!(&*who.kind, "SAMLUser" | "WebIdentityUser");
+    without_empty(json!({
+        "type": who.kind,
+        "principalId": who.principal_id,
+        "arn": who.arn,
+        "accountId": account(who.account),
+        "accessKeyId": who.access_key,
+        "userName": (is_vouched || who.kind == "IAMUser").then_some(&who.name),
+        "identityProvider": is_vouched.then_some(&who.provider),
+        "invokedBy": (who.kind == "AWSService").then_some(&who.provider),
+        "sessionContext": (who.issued != 0).then(|| session_context(who)),
+    }))
+}
+
+fn resource(arn: &String) -> Value {
+    without_empty(
+        json!({ "ARN": arn, "accountId": arn.split(':').nth(4), "type": resource_type(arn) }),
+    )
+}
+
+fn decision(check: &Check) -> Value {
+    without_empty(json!({
+        "action": check.action,
+        "resource": check.resource,
+        "effect": check.effect,
+        "policyType": check.policy_type,
+        "statements": check.statements,
+    }))
+}
+
+impl Event {
+    /// The value of `eventSource`. Tools make the prefix of an action from it.
+    pub fn source(&self) -> String {
+        let domain = if self.service == "tidegate" { "dev" } else { "amazonaws.com" };
+        format!("{}.{domain}", self.service)
+    }
+
+    /// A hash of who did what with which outcome. Two events with one id are one act only if it is equal.
+    pub fn essence(&self) -> u64 {
+        let who = &self.identity;
+        let parts = [
+            &self.name,
+            &who.principal_id,
+            &who.access_key,
+            &self.address,
+            &self.request,
+            &self.error_code,
+        ];
+        let hash = merkle::leaf(parts.map(String::as_bytes).into_iter().chain([&self.id[..]]));
+        hash.first_chunk().copied().map_or(0, u64::from_be_bytes)
+    }
+}
+
+impl Found {
+    fn additional_data(&self) -> Option<Value> {
+        let event = &self.event;
+        if event.identity.kind == "AWSAccount" {
+            return None;
+        }
+        let mut data: Map<_, _> = event.facts.iter().map(|(k, v)| (k.clone(), json!(v))).collect();
+        data.insert("decisions".to_owned(), event.checks.iter().map(decision).collect());
+        data.insert("node".to_owned(), json!(format!("n{}", self.node)));
+        data.insert("sequence".to_owned(), json!(self.sequence));
+        Some(without_empty(Value::Object(data)))
+    }
+
+    /// The record, in version 1.11 of `CloudTrail`'s form.
+    pub fn record(&self) -> Value {
+        let event = &self.event;
+        let tls = event.tls.split_once(' ').map(|(version, suite)| {
+            json!({ "tlsVersion": version, "cipherSuite": suite, "clientProvidedHostHeader": event.host })
+        });
+        let mut record = without_empty(json!({
+            "eventVersion": "1.11",
+            "userIdentity": user_identity(&event.identity),
+            "eventTime": UnixMillis(event.time).to_string(),
+            "eventSource": event.source(),
+            "eventName": event.name,
+            // IAM is global.
+            "awsRegion": if event.service == "iam" { "us-east-1" } else { &event.region },
+            "sourceIPAddress": event.address,
+            "userAgent": event.user_agent,
+            "errorCode": event.error_code,
+            "errorMessage": event.error_message,
+            "additionalEventData": self.additional_data(),
+            "requestID": if event.request_id.is_empty() { uuid(&event.id) } else { event.request_id.clone() },
+            "eventID": uuid(&event.id),
+            "readOnly": event.read_only,
+            "resources": event.resources.iter().map(resource).collect::<Value>(),
+            "eventType": if event.is_report { "AwsServiceEvent" } else { "AwsApiCall" },
+            "managementEvent": !event.is_data,
+            "recipientAccountId": account(event.account),
+            "sharedEventID": (!event.shared_id.is_empty()).then(|| uuid(&event.shared_id)),
+            "eventCategory": if event.is_data { "Data" } else { "Management" },
+            "tlsDetails": tls,
+            "addendum": self.is_recovered.then(|| json!({ "reason": "SERVICE_OUTAGE" })),
+        }));
+        if let Some(members) = record.as_object_mut() {
+            for (name, text) in
+                [("requestParameters", &event.request), ("responseElements", &event.response)]
+            {
+                members.insert(name.to_owned(), parsed(text));
+            }
+        }
+        record
+    }
+
+    /// The event as `LookupEvents` lists it.
+    pub fn listed(&self) -> Value {
+        let event = &self.event;
+        let resource = |arn: &String| {
+            let kind = resource_type(arn);
+            let has_name = matches!(kind, "AWS::IAM::User" | "AWS::IAM::Group" | "AWS::IAM::Role");
+            json!({ "ResourceType": kind, "ResourceName": if has_name { short_name(arn) } else { arn } })
+        };
+        let mut listed = without_empty(json!({
+            "EventId": uuid(&event.id),
+            "EventName": event.name,
+            "ReadOnly": event.read_only.to_string(),
+            "AccessKeyId": event.identity.access_key,
+            "EventTime": event.time / 1_000,
+            "EventSource": event.source(),
+            "Username": event.identity.name,
+            "CloudTrailEvent": self.record().to_string(),
+        }));
+        if let Some(members) = listed.as_object_mut() {
+            members.insert("Resources".to_owned(), event.resources.iter().map(resource).collect());
+        }
+        listed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn no_request_makes_a_file_unreadable() {
+        let event = Event { request: "[".repeat(127) + &"]".repeat(127), ..Event::default() };
+        let file = crate::files::records(&[crate::Block::default().found(0, event)]);
+        assert!(serde_json::from_str::<Value>(&file).is_ok());
+    }
+
+    #[test]
+    fn only_a_success_or_a_denial_reaches_the_other_account() {
+        let copy = |code: &str| {
+            let mut event = Event {
+                service: "sts".into(),
+                account: 1,
+                shared_with: 2,
+                request: "{}".into(),
+                ..Event::default()
+            };
+            event.fail(code, "arn:aws:iam::000000000001:user/ada");
+            event.share().map(|copy| copy.request + &copy.error_message)
+        };
+        assert_eq!(
+            [copy(""), copy("AccessDenied"), copy("ValidationError")],
+            [Some("{}".into()), Some(String::new()), None]
+        );
+    }
+}

@@ -1,0 +1,192 @@
+//! The events that wait for the writer, and the rules by which some get no place.
+
+use std::collections::BTreeMap;
+
+use prost::Message as _;
+use tidegate_audit::{Attribute, Event};
+
+use super::DAY_MILLIS;
+
+/// Calls wait for the writer while the backlog has this many bytes.
+const CROWDED_BYTES: usize = 4 << 20;
+/// Bytes of the backlog. The second half is for vital events.
+const BYTES_MAX: usize = 64 << 20;
+
+/// Calls under way may overdraw a bucket by half of what it gets in this time.
+const DEBT_MILLIS: u64 = 3_600_000;
+
+/// A bucket of bytes for each owner. An empty one fills again within a day.
+#[derive(Debug)]
+pub(super) struct Budget {
+    bytes_max: u64,
+    /// The time at which each bucket is full again, in microseconds since the Unix epoch.
+    full_at: BTreeMap<u64, u64>,
+}
+
+impl Budget {
+    pub(super) fn new(bytes_max: u64) -> Self {
+        Self { bytes_max, full_at: BTreeMap::new() }
+    }
+
+    /// `now` is in milliseconds.
+    pub(super) fn has_room(&self, owner: u64, now: u64) -> bool {
+        // A later time than any debt gives was noted under a wrong clock.
+        let empty = now + DAY_MILLIS..=now + DAY_MILLIS + DEBT_MILLIS;
+        self.full_at.get(&owner).is_none_or(|at| !empty.contains(&(at / 1_000)))
+    }
+
+    pub(super) fn spend(&mut self, owner: u64, bytes: usize, now: u64) {
+        let cost = (bytes as u64).saturating_mul(DAY_MILLIS * 1_000) / self.bytes_max;
+        let (at, last) =
+            (self.full_at.entry(owner).or_default(), (now + DAY_MILLIS + DEBT_MILLIS) * 1_000);
+        let from = if (now * 1_000..=last).contains(at) { *at } else { now * 1_000 };
+        *at = from.saturating_add(cost).min(last - DEBT_MILLIS * 500);
+    }
+}
+
+/// The owner of a caller's own bucket. All sessions of a role have one.
+fn principal(event: &Event) -> u64 {
+    let who = &event.identity;
+    let id = if who.issuer_id.is_empty() { &who.principal_id } else { &who.issuer_id };
+    Attribute::Principal.term(event.account, id).cast_unsigned()
+}
+
+#[derive(Debug)]
+pub(super) struct Backlog {
+    events: Vec<Event>,
+    /// Those of the events, and of those that the writer has taken and not written yet.
+    bytes: usize,
+    accounts: Budget,
+    principals: Budget,
+    decisions: Budget,
+    /// Calls that were throttled since the last alarm, by account.
+    pub(super) throttled: BTreeMap<u64, u64>,
+    /// True while the disk has only its reserve left.
+    pub(super) is_low: bool,
+    /// Events that got no place since the last alarm, by account.
+    pub(super) dropped: BTreeMap<u64, u64>,
+    /// The same since the last block: the gap in the sequence.
+    gap: u64,
+}
+
+impl Backlog {
+    pub(super) fn new(daily_bytes_max: u64) -> Self {
+        Self {
+            events: Vec::new(),
+            bytes: 0,
+            is_low: false,
+            dropped: BTreeMap::new(),
+            throttled: BTreeMap::new(),
+            gap: 0,
+            accounts: Budget::new(daily_bytes_max),
+            // One caller can't use up its account.
+            principals: Budget::new(daily_bytes_max / 2),
+            decisions: Budget::new(daily_bytes_max),
+        }
+    }
+
+    /// False if a call must be throttled, since its caller or account has written too much. The root
+    /// user and a quarantine get past the account's bucket: they end such a flood.
+    pub(super) fn admits(&mut self, event: &Event) -> bool {
+        let is_remedy = event.identity.kind == "Root" || event.name == "Quarantine";
+        let admits = self.principals.has_room(principal(event), event.time)
+            && (is_remedy || self.accounts.has_room(event.account, event.time));
+        if !admits {
+            *self.throttled.entry(event.account).or_default() += 1;
+        }
+        admits
+    }
+
+    /// Forgets the callers whose buckets are full.
+    pub(super) fn sweep(&mut self, now: u64) {
+        self.principals.full_at.retain(|_, at| *at / 1_000 > now);
+    }
+
+    /// Adds an event. A vital one is that of a change, of credentials or of an alarm.
+    pub(super) fn push(&mut self, event: Event, is_vital: bool) {
+        let bytes = event.encoded_len();
+        let has_room = if is_vital {
+            self.bytes < BYTES_MAX
+        } else {
+            self.bytes < BYTES_MAX / 2
+                && !self.is_low
+                && (!event.is_data || self.decisions.has_room(event.account, event.time))
+        };
+        if has_room && event.is_data {
+            self.decisions.spend(event.account, bytes, event.time);
+        } else if has_room {
+            self.accounts.spend(event.account, bytes, event.time);
+            self.principals.spend(principal(&event), bytes, event.time);
+        }
+        if has_room {
+            self.bytes += bytes + size_of::<Event>();
+            self.events.push(event);
+        } else {
+            *self.dropped.entry(event.account).or_default() += 1;
+            self.gap += 1;
+        }
+    }
+
+    pub(super) fn is_crowded(&self) -> bool {
+        self.bytes >= CROWDED_BYTES
+    }
+
+    /// Gives the events, the gap before them, and the bytes that [`Self::written`] frees.
+    pub(super) fn take(&mut self) -> (Vec<Event>, u64, usize) {
+        (core::mem::take(&mut self.events), core::mem::take(&mut self.gap), self.bytes)
+    }
+
+    pub(super) fn written(&mut self, bytes: usize) {
+        self.bytes = self.bytes.saturating_sub(bytes);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(account: u64, who: &str, time: u64) -> Event {
+        let identity = tidegate_audit::Identity {
+            kind: who.into(),
+            principal_id: who.into(),
+            ..Default::default()
+        };
+        Event { account, identity, time, request: "x".repeat(1_000), ..Event::default() }
+    }
+
+    #[test]
+    fn a_flood_is_throttled_and_costs_nobody_a_record() {
+        let mut backlog = Backlog::new(100_000);
+        let mut flood = |account, who, time| {
+            let event = event(account, who, time);
+            (0..500)
+                .filter(|_| {
+                    backlog.admits(&event).then(|| backlog.push(event.clone(), false)).is_some()
+                })
+                .count()
+        };
+        let admitted = [
+            flood(1, "eve", 0),
+            flood(1, "ada", 0),
+            flood(1, "bob", 0),
+            flood(1, "Root", 0),
+            flood(2, "eve", 0),
+        ];
+        assert_eq!(admitted.map(|calls| (calls + 5) / 10), [5, 5, 0, 5, 5]);
+        assert!((20..30).contains(&flood(1, "eve", DAY_MILLIS / 2)));
+        assert!(
+            flood(3, "ada", 900 * DAY_MILLIS) > 40 && flood(3, "ada", 0) > 40,
+            "the clock was wrong"
+        );
+        assert!(backlog.dropped.is_empty());
+    }
+
+    #[test]
+    fn the_reserve_is_for_vital_events() {
+        let mut backlog = Backlog { is_low: true, ..Backlog::new(100_000) };
+        backlog.push(event(1, "ada", 0), false);
+        backlog.push(event(2, "ada", 0), true);
+        let (events, gap, _) = backlog.take();
+        assert_eq!((events, gap, backlog.dropped), (vec![event(2, "ada", 0)], 1, [(1, 1)].into()));
+    }
+}

@@ -1,0 +1,417 @@
+//! The one place where a call becomes an event.
+//!
+//! A door begins a [`Call`], runs the handler in its scope, and finishes it. The code in between tells
+//! the present call what it finds out, through the functions of this module. Outside a scope they do
+//! nothing. A call that is dropped, since its client has hung up, is recorded too.
+
+use std::{
+    net::IpAddr,
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::{HeaderMap, HeaderValue, request::Parts};
+use parking_lot::Mutex;
+use prost::Message as _;
+use serde_json::{Map, Value};
+use tidegate_audit::{
+    Event, Failure, Identity, Pending, alarms, cut,
+    members::{self, Sieve},
+    uuid,
+};
+use tidegate_authn::merkle;
+use tidegate_consensus::ENTRY_MAX;
+use tidegate_model::{AccountState, Command, Envelope};
+use tidegate_proto::peer::v1::Arrival;
+use tidegate_query::{Code, Refusal};
+use tidegate_service::{Caller, Reason, ServiceError};
+
+use super::{check_writable, facts, now, operator, pending, unrecorded};
+use crate::{carrying, core::Core, dial::PeerIdentity, operations};
+
+/// The header of an answer that names its event.
+const EVENT_ID: &str = "x-tidegate-event-id";
+/// A voter takes a carrier's time if it is this near to its own, in milliseconds.
+const CARRIED_MILLIS: u64 = 60_000;
+/// A call waits so many times, each this long, for room in the backlog.
+const CROWDED: (u32, Duration) = (100, Duration::from_millis(10));
+/// The code of a call whose client has hung up.
+const CANCELED: &str = "RequestCanceled";
+
+/// The harmless members of a request or an answer.
+pub(crate) type Members = Map<String, Value>;
+
+tokio::task_local! {
+    static PRESENT: Arc<Mutex<Draft>>;
+}
+
+/// An event while its call runs.
+#[derive(Debug, Default)]
+struct Draft {
+    event: Event,
+    request: Members,
+    response: Members,
+    sieve: Sieve,
+    /// The caller's account as the call found it.
+    state: Option<Arc<AccountState>>,
+    /// The last refusal that was made for the client.
+    refusal: Option<Refusal>,
+    /// Its code, where the service has a finer one.
+    exception: Option<String>,
+    /// True once a log entry carries the event.
+    is_ordered: bool,
+    gives_secret: bool,
+    /// True once the event is recorded, or is another node's to record.
+    is_over: bool,
+}
+
+fn with<T>(change: impl FnOnce(&mut Draft) -> T) -> Option<T> {
+    PRESENT.try_with(|draft| change(&mut draft.lock())).ok()
+}
+
+/// Sets one of Tidegate's own facts.
+pub(crate) fn note(name: &str, value: &dyn core::fmt::Display) {
+    with(|draft| draft.event.note(name, value.to_string()));
+}
+
+/// Names the operation.
+pub(crate) fn name(service: &str, operation: &str) {
+    with(|Draft { event, .. }| {
+        (event.service, event.name) = (service.to_owned(), cut(operation));
+        event.read_only = facts::is_read(operation);
+    });
+}
+
+/// Names a caller whose signature is verified. From now on the call has a record.
+///
+/// # Errors
+/// `Overloaded`: the caller or its account has written too much. The call is only counted.
+pub(crate) fn identify(core: &Core, caller: &mut Caller) -> Result<(), ServiceError> {
+    let named = with(|draft| {
+        if let Some(days) = facts::quiet_days(core, caller) {
+            draft.event.note(alarms::QUIET, days.to_string());
+        }
+        draft.state = Some(Arc::clone(&caller.state));
+        caller.witness = Some(|action, resource, decision| {
+            with(|draft| draft.event.add_check(facts::check(action, resource, decision)));
+        });
+    });
+    named.map_or(Ok(()), |()| vouch(core, caller.account.as_u64(), facts::identity(caller)))
+}
+
+/// The same for a caller whom an identity provider or an instance's secret has proven.
+pub(crate) fn vouch(core: &Core, account: u64, identity: Identity) -> Result<(), ServiceError> {
+    let is_throttled = with(|draft| {
+        (draft.event.account, draft.event.identity) = (account, identity);
+        draft.is_over = !core.trail.backlog.lock().admits(&draft.event);
+        draft.is_over
+    });
+    if is_throttled == Some(true) {
+        return Err(ServiceError::new(
+            Reason::Overloaded,
+            "too many calls for the audit trail: see the setting audit.daily_bytes_max",
+        ));
+    }
+    Ok(())
+}
+
+/// Notes the request, as `read` passes it through the sieve.
+pub(crate) fn request(read: impl FnOnce(&mut Sieve) -> Members) {
+    with(|draft| {
+        draft.request = read(&mut draft.sieve);
+        draft.event.request = members::written(&draft.request);
+    });
+}
+
+/// The same for the answer.
+pub(crate) fn response(read: impl FnOnce(&mut Sieve) -> Members) {
+    with(|draft| {
+        if facts::keeps_answer(&draft.event.name) {
+            let mut sieve = Sieve::default();
+            draft.response = read(&mut sieve);
+            // IAM answers with the policies of an entity percent-encoded.
+            for (name, value) in
+                draft.response.values_mut().filter_map(Value::as_object_mut).flatten()
+            {
+                if let ("assumeRolePolicyDocument" | "document", Value::String(text)) =
+                    (&**name, value)
+                {
+                    *text = tidegate_query::percent_encoded(text);
+                }
+            }
+            draft.event.response = members::written(&draft.response);
+            draft.gives_secret = sieve.has_withheld();
+        }
+    });
+}
+
+/// Notes the refusal that the client is about to get.
+pub(crate) fn refused(refusal: impl FnOnce() -> Refusal) {
+    with(|draft| draft.refusal = Some(refusal()));
+}
+
+/// The same with a code of the service's own.
+pub(crate) fn refused_as(refusal: &Refusal, exception: Option<&str>) {
+    with(|draft| {
+        (draft.refusal, draft.exception) = (Some(refusal.clone()), exception.map(str::to_owned));
+    });
+}
+
+/// Leaves the record to the voter that has answered.
+pub(crate) fn answered_elsewhere() {
+    with(|draft| draft.is_over = true);
+}
+
+/// Encodes a client's command with the present call's event in it.
+///
+/// # Errors
+/// `DiskFull`: this node can't write records.
+pub(crate) fn entry(core: &Core, envelope: &Envelope) -> Result<Bytes, ServiceError> {
+    let bytes = envelope.to_bytes();
+    // A recovery must go through. The others are steps around the call's own change.
+    if matches!(
+        envelope.command,
+        Some(Command::RecoverGroups(_) | Command::ReserveAlias(_) | Command::ReleaseAlias(_))
+    ) {
+        return Ok(bytes);
+    }
+    check_writable(core)?;
+    let event = with(|draft| {
+        // STS only uses up a one-time code.
+        if draft.event.read_only || draft.event.service == "sts" {
+            return None;
+        }
+        draft.describe(core, true);
+        let event = draft.event.fitted(ENTRY_MAX.saturating_sub(bytes.len() + 64));
+        draft.is_ordered = event.is_some();
+        event
+    });
+    let Some(event) = event.flatten() else { return Ok(bytes) };
+    let audit = Pending { event, node: core.me.0, ..Pending::default() }.encode_to_vec().into();
+    // Protobuf reads two messages in a row as one.
+    Ok([bytes, Envelope { audit, ..Envelope::default() }.to_bytes()].concat().into())
+}
+
+/// Gives a call its event id and time at the first door. They go along when it is carried.
+pub(crate) fn arrive(core: &Core, parts: &mut Parts, peer: Option<&PeerIdentity>) {
+    if parts.extensions.get::<Arrival>().is_none() {
+        let tls = peer.map(|peer| peer.tls.to_string()).unwrap_or_default();
+        parts.extensions.insert(Arrival {
+            event_id: operations::draw(core).to_vec().into(),
+            time: now(core),
+            tls,
+        });
+    }
+}
+
+/// Counts a call that was refused before its caller was known.
+pub(crate) fn count(core: &Core, address: &str, access_key: &str, code: Code) {
+    let (error_code, _, is_callers_fault) = code.row();
+    if is_callers_fault && code != Code::Throttling {
+        let view = core.views.load();
+        let state = view
+            .directory
+            .account_of_key(access_key)
+            .and_then(|account| view.account(account).ok());
+        let account = state
+            .filter(|state| state.access_key(access_key).is_some())
+            .map(|state| state.id().as_u64());
+        core.trail.failures.lock().count(Failure {
+            address,
+            access_key,
+            account,
+            error_code,
+            time: now(core),
+        });
+    }
+}
+
+/// The key id that a request names, proven or not.
+pub(crate) fn named_key(parts: &Parts) -> &str {
+    let header = parts.headers.get("authorization").and_then(|value| value.to_str().ok());
+    let credential = header.or(parts.uri.query()).and_then(|text| text.split_once("Credential="));
+    credential.and_then(|(_, rest)| rest.split(['/', '%']).next()).unwrap_or_default()
+}
+
+impl Draft {
+    /// Derives resources, the other account and the facts for alarms from what is known by now.
+    fn describe(&mut self, core: &Core, succeeds: bool) {
+        let event = &mut self.event;
+        facts::add_resources(event, self.state.as_deref(), &self.request);
+        facts::add_resources(event, None, &self.response);
+        event.shared_with =
+            facts::other_account(event, [&self.request, &self.response], operator(core))
+                .unwrap_or(0);
+        if let Some(before) = self.state.as_ref().filter(|_| succeeds) {
+            // The first call sees the account before the change, the second one after it.
+            let view = core.views.load();
+            facts::note_administrator(event, view.account(before.id()).unwrap_or(before));
+        }
+    }
+
+    fn fail(&mut self, code: &str, message: &str) {
+        // The change may take effect all the same. The voters then record that under the first id.
+        if matches!(code, CANCELED | "ServiceUnavailable" | "InternalFailure") {
+            if self.event.request_id.is_empty() {
+                self.event.request_id = uuid(&self.event.id);
+            }
+            self.event.id = self.event.derived_id(b"unknown");
+        }
+        self.event.fail(code, self.sieve.message(message));
+    }
+}
+
+/// Stores an event before its answer leaves. Only a session can still be refused: a change is made.
+async fn make_durable(core: &Core, event: &Event) -> Result<(), ServiceError> {
+    let is_session = facts::gives_session(&event.name);
+    if is_session {
+        check_writable(core)?;
+    }
+    if pending::keep(core, event).await.is_ok() {
+        return Ok(());
+    }
+    core.trail.troubles.lock().insert("its store has not taken records that must be durable");
+    if is_session { unrecorded(core) } else { Ok(()) }
+}
+
+/// One try of a call at a door.
+#[derive(Debug)]
+pub(crate) struct Call<'c> {
+    core: &'c Core,
+    draft: Arc<Mutex<Draft>>,
+}
+
+impl<'c> Call<'c> {
+    /// Begins an event. `region` is that of the node that the client called.
+    pub(crate) fn begin(
+        core: &'c Core,
+        parts: &Parts,
+        address: Option<IpAddr>,
+        region: &str,
+        request_id: &str,
+    ) -> Self {
+        let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+        let text = |name| cut(&String::from_utf8_lossy(header(name)));
+        let Arrival { event_id, time, tls } = parts.extensions.get().cloned().unwrap_or_default();
+        let id = if event_id.is_empty() || header("authorization").is_empty() {
+            operations::draw(core).to_vec().into()
+        } else if carrying::is_brought() {
+            // A carrier can't give one call the id of another.
+            merkle::leaf([&event_id[..], header("authorization")]).into_iter().take(16).collect()
+        } else {
+            event_id
+        };
+        let now = now(core);
+        let event = Event {
+            id,
+            time: if time.abs_diff(now) < CARRIED_MILLIS { time } else { now },
+            region: region.to_owned(),
+            identity: Identity { access_key: cut(named_key(parts)), ..Identity::default() },
+            address: address.map(|address| address.to_string()).unwrap_or_default(),
+            user_agent: text("user-agent"),
+            request_id: request_id.to_owned(),
+            tls: cut(&tls),
+            host: parts.uri.authority().map_or_else(|| text("host"), |host| cut(host.as_str())),
+            ..Event::default()
+        };
+        Self { core, draft: Arc::new(Mutex::new(Draft { event, ..Draft::default() })) }
+    }
+
+    /// Runs a part of the call.
+    pub(crate) fn scope<F: Future>(&self, part: F) -> impl Future<Output = F::Output> + use<F> {
+        PRESENT.scope(Arc::clone(&self.draft), part)
+    }
+
+    /// Ends a try that a voter has answered, or that is made again.
+    pub(crate) fn discard(self) {
+        self.draft.lock().is_over = true;
+    }
+
+    /// Notes a refusal that the door itself gives.
+    pub(crate) fn refuse(&self, refusal: Refusal) {
+        self.draft.lock().refusal = Some(refusal);
+    }
+
+    /// Completes the event. Gives whether it must be durable before the answer; `None`: there is none.
+    fn close(&self, succeeded: bool) -> Option<bool> {
+        let draft = &mut *self.draft.lock();
+        // A carried call that belongs to other voters goes on there.
+        draft.is_over |= carrying::is_brought() && carrying::wanted();
+        let unnamed =
+            || Refusal::new(Code::MalformedInput, "The call names no operation, or can't be read.");
+        let refusal = (!succeeded).then(|| draft.refusal.take().unwrap_or_else(unnamed));
+        if let Some(refusal) = refusal.as_ref().filter(|_| draft.event.account == 0) {
+            count(self.core, &draft.event.address, &draft.event.identity.access_key, refusal.code);
+        }
+        if draft.is_over || draft.event.account == 0 {
+            return None;
+        }
+        let is_dry = succeeded && draft.request.contains_key("validateOnly");
+        draft.describe(self.core, succeeded && !is_dry);
+        match refusal {
+            Some(refusal) => {
+                let exception = draft.exception.take();
+                draft.fail(exception.as_deref().unwrap_or(refusal.code.row().0), &refusal.message);
+            }
+            None if is_dry => draft.fail("DryRunOperation", "The request would have succeeded."),
+            // A carried call that comes twice begins two sessions.
+            None if facts::gives_session(&draft.event.name) => {
+                draft.event.id = operations::draw(self.core).to_vec().into();
+            }
+            None => {}
+        }
+        Some(
+            succeeded
+                && !is_dry
+                && (draft.gives_secret || !(draft.event.read_only || draft.is_ordered)),
+        )
+    }
+
+    /// Records the call, and names its event in the answer's headers.
+    ///
+    /// # Errors
+    /// `DiskFull`: the answer holds a session that can't be recorded. The client must not get it.
+    pub(crate) async fn finish(
+        self,
+        succeeded: bool,
+        answer: &mut HeaderMap,
+    ) -> Result<(), ServiceError> {
+        let Some(is_durable) = self.close(succeeded) else { return Ok(()) };
+        let (core, trail) = (self.core, &self.core.trail);
+        let (mut event, is_ordered) = {
+            let mut draft = self.draft.lock();
+            draft.is_over = true;
+            (core::mem::take(&mut draft.event), draft.is_ordered)
+        };
+        answer.extend(
+            HeaderValue::try_from(uuid(&event.id))
+                .map(|id| (http::HeaderName::from_static(EVENT_ID), id)),
+        );
+        let outcome = if is_durable { Box::pin(make_durable(core, &event)).await } else { Ok(()) };
+        if let Err(error) = &outcome {
+            event.fail("ServiceUnavailable", &error.message);
+        }
+        trail.backlog.lock().push(event, outcome.is_ok() && (is_durable || is_ordered));
+        for _ in 0..CROWDED.0 {
+            if !trail.backlog.lock().is_crowded() || trail.is_failing.load(Ordering::Acquire) {
+                break;
+            }
+            trail.hurry.notify_one();
+            tokio::time::sleep(CROWDED.1).await;
+        }
+        outcome
+    }
+}
+
+impl Drop for Call<'_> {
+    fn drop(&mut self) {
+        let draft = &mut *self.draft.lock();
+        if !draft.is_over && draft.event.account != 0 {
+            draft.describe(self.core, false);
+            draft.fail(CANCELED, "The client did not wait for the answer.");
+            let is_vital = !draft.event.read_only;
+            self.core.trail.backlog.lock().push(core::mem::take(&mut draft.event), is_vital);
+        }
+    }
+}

@@ -1,0 +1,271 @@
+//! Signs this node's events into blocks, and tends the archive.
+
+use std::{
+    sync::{Arc, atomic::Ordering},
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tidegate_archive::{Archive, ArchiveError, Fact};
+use tidegate_audit::{
+    Attribute, Block, Contents, Event, Filter, Kind, Opened,
+    alarms::{NEW_NETWORK, QUIET, Rule, network},
+};
+use tidegate_policy::AccountId;
+
+use super::{DAY_MILLIS, now, operator, pending, raise, report};
+use crate::{core::Core, operations};
+
+/// Events of reads are durable after this time and one write.
+const EVERY: Duration = Duration::from_millis(500);
+/// Failed authentications and dropped events are reported this often.
+const MINUTE: Duration = Duration::from_mins(1);
+/// The fact with the next sequence number. A ninth byte says that the node has stopped in order.
+const SEQUENCE: &str = "sequence";
+/// The fact with the time that records expire by.
+const AGE: &str = "age";
+/// A quiet key's network is new unless one of so many last calls came from it.
+const LAST_CALLS: usize = 200;
+
+fn sequence_fact(next: u64, is_last: bool) -> Fact {
+    (SEQUENCE.to_owned(), next.to_be_bytes().into_iter().chain(is_last.then_some(1)).collect())
+}
+
+/// The next sequence number, and true if the last run was cut short. The sequence then jumps to the
+/// time in microseconds, as that of a new disk does: the gap shows, and no number comes twice.
+pub(super) fn resume(archive: &Archive, now: u64) -> Result<(u64, bool), ArchiveError> {
+    let fact = archive.fact(SEQUENCE)?.unwrap_or_default();
+    let known = fact.first_chunk().copied().map_or(0, u64::from_be_bytes);
+    let next = if fact.len() > 8 { known } else { (known + 1).max(now.saturating_mul(1_000)) };
+    // A node with a full disk still starts and decides.
+    if let Err(error) = archive.append(&[], &[sequence_fact(next, false)], now) {
+        tracing::warn!(%error, "the start is not noted in the audit trail");
+    }
+    Ok((next, fact.len() == 8))
+}
+
+/// The time that records expire by, a minute later. It gains at most ten minutes and never goes back,
+/// so a clock that jumps years ahead does not empty the trail.
+fn aged(before: Option<u64>, now: u64) -> u64 {
+    before.map_or(now, |before| now.clamp(before, before.saturating_add(600_000)))
+}
+
+fn blank(core: &Core, kind: Kind, first: u64) -> Block {
+    Block { node: core.me.0, kind: kind.into(), first, sealed: now(core), ..Block::default() }
+}
+
+/// A signed block of notes.
+pub(super) fn notes(core: &Core, kind: Kind, contents: Contents) -> Opened {
+    let mut block = blank(core, kind, 0).holding(contents);
+    block.sign(&core.trail.key, &Core::cluster_id(&core.views.load()));
+    block
+}
+
+/// Notes on the event of a quiet key that its network is new.
+fn note_network(archive: &Archive, event: &mut Event) {
+    let attributes = vec![(Attribute::AccessKeyId, event.identity.access_key.clone())];
+    let filter = Filter { account: event.account, times: 0..=event.time, attributes };
+    let before = archive.search(&filter, None, LAST_CALLS, |_| true).unwrap_or_default().events;
+    let now = network(&event.address);
+    if before.iter().all(|found| found.event.is_report || network(&found.event.address) != now) {
+        event.note(NEW_NETWORK, now);
+    }
+}
+
+/// Adds the other account's copy of each call across accounts, and runs the rules.
+pub(super) fn prepare(core: &Core, events: Vec<Event>) -> Vec<Event> {
+    let (view, now) = (core.views.load(), now(core));
+    let exists = |copy: &Event| {
+        AccountId::from_u64(copy.account).is_ok_and(|a| view.directory.account(a).is_some())
+    };
+    let mut all = Vec::with_capacity(events.len());
+    let mut quiet = std::collections::BTreeSet::new();
+    for mut event in events {
+        if event.facts.contains_key(QUIET) && quiet.insert(event.identity.access_key.clone()) {
+            note_network(&core.trail.archive, &mut event);
+        }
+        let copy = event.share().filter(exists);
+        all.push(event);
+        all.extend(copy);
+    }
+    let mut watch = core.trail.watch.lock();
+    for alarm in all.iter().flat_map(|event| watch.observe(event, true, now)) {
+        raise(core, alarm);
+    }
+    all
+}
+
+/// Writes events as blocks, and waits for the disk. They stay in `events` if that fails.
+pub(super) fn write(core: &Core, kind: Kind, events: &mut Vec<Event>) -> Result<(), ArchiveError> {
+    if events.is_empty() {
+        return Ok(());
+    }
+    let mut sequence = core.trail.sequence.lock();
+    let next = *sequence + events.len() as u64;
+    let mut blocks = blank(core, kind, *sequence).filled(core::mem::take(events));
+    let cluster = Core::cluster_id(&core.views.load());
+    for block in &mut blocks {
+        block.sign(&core.trail.key, &cluster);
+    }
+    if let Err(error) = core.trail.archive.append(&blocks, &[sequence_fact(next, false)], now(core))
+    {
+        events.extend(blocks.into_iter().flat_map(|block| block.events));
+        return Err(error);
+    }
+    core.metrics.audit_records.inc_by(next - *sequence);
+    *sequence = next;
+    Ok(())
+}
+
+/// The state of the writer between its turns.
+#[derive(Debug, Default)]
+pub(crate) struct Writer {
+    /// Events that the disk has not taken yet, and their bytes in the backlog.
+    unwritten: (Vec<Event>, usize),
+    /// The monotonic time of the last report.
+    reported: Duration,
+    /// The time that records expire by.
+    age: u64,
+    has_expired: bool,
+    settling: pending::Settling,
+}
+
+impl Writer {
+    fn flush(&mut self, core: &Core) -> Result<(), ArchiveError> {
+        self.write_unwritten(core)?;
+        let (events, gap, bytes) = core.trail.backlog.lock().take();
+        *core.trail.sequence.lock() += gap;
+        core.metrics.audit_dropped.inc_by(gap);
+        self.unwritten = (prepare(core, events), bytes);
+        self.write_unwritten(core)
+    }
+
+    fn write_unwritten(&mut self, core: &Core) -> Result<(), ArchiveError> {
+        write(core, Kind::Calls, &mut self.unwritten.0)?;
+        core.trail.backlog.lock().written(core::mem::take(&mut self.unwritten.1));
+        Ok(())
+    }
+
+    /// Writes the counts of failed authentications, and reports dropped events.
+    fn end_minute(core: &Core) -> Result<(), ArchiveError> {
+        let (dropped, throttled, is_low) = {
+            let mut backlog = core.trail.backlog.lock();
+            backlog.sweep(now(core));
+            (
+                core::mem::take(&mut backlog.dropped),
+                core::mem::take(&mut backlog.throttled),
+                backlog.is_low,
+            )
+        };
+        let lost = |account, what: &str| {
+            report(core, Rule::RecordsLost, account, format!("{}: {what}", core.me));
+        };
+        for (account, count) in dropped {
+            lost(account, &format!("{count} records got no room"));
+        }
+        for (account, count) in throttled {
+            lost(
+                account,
+                &format!(
+                    "{count} calls were throttled by audit.daily_bytes_max, and have no record"
+                ),
+            );
+        }
+        let troubles = core::mem::take(&mut *core.trail.troubles.lock());
+        let low = "the disk is below audit.reserve_bytes, so it records no reads and pulls nothing";
+        for trouble in troubles.into_iter().chain(is_low.then_some(low)) {
+            lost(operator(core), trouble);
+        }
+        if is_low {
+            return Ok(());
+        }
+        let mut events = core.trail.failures.lock().take(operator(core));
+        for event in &mut events {
+            (event.id, event.region) =
+                (operations::draw(core).to_vec().into(), core.region.to_string());
+        }
+        write(core, Kind::Strangers, &mut prepare(core, events))
+    }
+
+    fn tend(&mut self, core: &Core) -> Result<(), ArchiveError> {
+        let (settings, archive) = (&core.config.audit, &core.trail.archive);
+        let is_due = core.platform.monotonic() >= self.reported + MINUTE;
+        if is_due {
+            self.reported = core.platform.monotonic();
+        }
+        let ended = if is_due { Self::end_minute(core) } else { Ok(()) };
+        if is_due {
+            let known = archive.fact(AGE)?.and_then(|fact| fact.first_chunk().copied());
+            self.age = aged(known.map(u64::from_be_bytes), now(core));
+        }
+        if core::mem::take(&mut self.has_expired) || is_due {
+            let ago =
+                |days: u32| self.age.min(now(core)).saturating_sub(u64::from(days) * DAY_MILLIS);
+            self.has_expired =
+                archive.expire(ago(settings.search_days), ago(settings.keep_days))?;
+            archive.append(&[], &[(AGE.to_owned(), self.age.to_be_bytes().to_vec())], 0)?;
+        }
+        ended
+    }
+
+    fn turn(&mut self, core: &Core) {
+        let free = core.trail.folder.as_ref().and_then(|folder| fs4::available_space(folder).ok());
+        core.trail.backlog.lock().is_low =
+            free.is_some_and(|free| free < core.config.audit.reserve_bytes);
+        let written = self.flush(core);
+        let was_failing = core.trail.is_failing.swap(written.is_err(), Ordering::AcqRel);
+        core.metrics.audit_failing.set(written.is_err().into());
+        match written {
+            Ok(()) => self.settling.turn(core),
+            Err(_) if was_failing => {}
+            Err(error) => {
+                report(core, Rule::RecordsLost, operator(core), format!("{}: {error}", core.me));
+            }
+        }
+        if let Err(error) = self.tend(core) {
+            tracing::warn!(%error, "the audit trail was not tended");
+        }
+    }
+}
+
+/// Runs as long as the node does.
+pub(crate) async fn run(core: Arc<Core>, writer: Arc<Mutex<Writer>>) {
+    // A signature names the cluster.
+    while operator(&core) == 0 {
+        tokio::time::sleep(EVERY).await;
+    }
+    if core.trail.was_cut_short {
+        let message =
+            format!("{} did not stop in order: the records of its last reads may be lost", core.me);
+        report(&core, Rule::RecordsLost, operator(&core), message);
+    }
+    loop {
+        let _in_time = tokio::time::timeout(EVERY, core.trail.hurry.notified()).await;
+        let (shared, writer) = (Arc::clone(&core), Arc::clone(&writer));
+        let turn = core.trail.with(move |_| {
+            writer.lock().turn(&shared);
+            Ok(())
+        });
+        if let Err(error) = turn.await {
+            tracing::warn!(%error, "the writer of the audit trail was interrupted");
+        }
+    }
+}
+
+/// Writes all that is left when the node stops.
+pub(crate) async fn end(core: &Arc<Core>, writer: Arc<Mutex<Writer>>) {
+    let shared = Arc::clone(core);
+    let ended = core.trail.with(move |archive| {
+        let (core, mut writer) = (&shared, writer.lock());
+        if operator(core) != 0 {
+            writer.flush(core)?;
+            Writer::end_minute(core)?;
+            // Both may have raised alarms.
+            writer.flush(core)?;
+        }
+        archive.append(&[], &[sequence_fact(*core.trail.sequence.lock(), true)], now(core))
+    });
+    if let Err(error) = ended.await {
+        tracing::warn!(%error, "the last records were not written");
+    }
+}

@@ -1,0 +1,179 @@
+"""An afternoon of real calls with planted acts, read by the tools of auditors as they are.
+
+Usage: trail.py PROGRAM TOOLS SIGMA_RULES; `run trail` installs the tools. The files go to a folder and
+to SeaweedFS, which verifies signatures. Each planted act must be found by its rule, and nothing else.
+"""
+
+import collections
+import contextlib
+import json
+import pathlib
+import re
+import sqlite3
+import subprocess
+import sys
+
+import boto3
+from audit import PASSWORD, environment, prowler
+from audit_stage import FAST, HOME, Stage, aws, delivered, free_port, sink, staged, until, validates
+from aws_clients import READS, Cluster
+from botocore.exceptions import BotoCoreError, ClientError
+from sigma.backends.sqlite import sqliteBackend
+from sigma.collection import SigmaCollection
+
+TOOLS = pathlib.Path(sys.argv[2]).absolute()
+PASSING = {
+    "cloudtrail_multi_region_enabled",
+    "cloudtrail_multi_region_enabled_logging_management_events",
+    "cloudtrail_log_file_validation_enabled",
+}
+
+
+def sigma(records: list[dict]) -> dict[str, set]:
+    """The ids of the events that each rule finds."""
+    fields = {"eventID"}
+
+    class Backend(sqliteBackend):
+        def escape_and_quote_field(self, name):
+            fields.add(name)
+            return f"`{name}`"
+
+    def member(value, path: str):
+        for name in path.split("."):
+            value = value.get(name) if isinstance(value, dict) else None
+        return str(value) if isinstance(value, (dict, list)) else value
+
+    rules = {file.stem: Backend().convert(SigmaCollection.from_yaml(file.read_text())) for file in pathlib.Path(sys.argv[3]).glob("*.yml")}
+    table = sqlite3.connect(":memory:")
+    table.row_factory = sqlite3.Row
+    table.create_function("regexp", 2, lambda pattern, value: value is not None and bool(re.search(pattern, str(value))))
+    table.execute(f"CREATE TABLE logs ({','.join(f'`{name}` COLLATE NOCASE' for name in fields)})")
+    table.executemany(f"INSERT INTO logs VALUES ({','.join('?' * len(fields))})", [[member(r, name) for name in fields] for r in records])
+    return {rule: {row["eventID"] for query in queries for row in table.execute(query)} for rule, queries in rules.items()}
+
+
+class Afternoon:
+    """An account's people at work, and an intruder among them."""
+
+    def __init__(self, cluster: Cluster):
+        self.cluster, self.planted, self.all = cluster, collections.defaultdict(set), set()
+        root = self.client("iam", None)
+        self.account = self.do(root.create_user, "root_account_usage", UserName="ada")["User"]["Arn"].split(":")[4]
+        self.do(root.attach_user_policy, "root_account_usage", UserName="ada", PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess")
+        self.ada = self.do(root.create_access_key, "root_account_usage", "iam_backdoor_users_keys", UserName="ada")["AccessKey"]
+        self.work()
+        self.intrude()
+
+    def client(self, service: str, key: dict | None, **config):
+        keys = key and (key["AccessKeyId"], key["SecretAccessKey"])
+        return self.cluster.client(service, path="/read-your-writes", keys=keys, token=key and key.get("SessionToken"), **config)
+
+    def do(self, call, *rules: str, **parameters) -> dict:
+        """Makes a call that exactly these rules must find."""
+        try:
+            answer = call(**parameters)
+        except ClientError as error:
+            answer = error.response
+        for events in (self.all, *(self.planted[f"aws_{rule}"] for rule in rules)):
+            events.add(answer["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-event-id"])
+        return answer
+
+    def work(self) -> None:
+        iam, do = self.client("iam", self.ada), self.do
+        do(iam.create_group, GroupName="staff")
+        do(iam.create_access_key)
+        for name in (f"clerk{number}" for number in range(20)):
+            do(iam.get_user, UserName=name)
+            do(iam.create_user, UserName=name)
+            do(iam.add_user_to_group, UserName=name, GroupName="staff")
+            do(iam.put_user_policy, UserName=name, PolicyName="reads", PolicyDocument=READS)
+            do(iam.create_login_profile, UserName=name, Password=PASSWORD)
+            do(iam.list_users)
+        trust = {"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": self.account}}}
+        self.role = do(iam.create_role, RoleName="reader", AssumeRolePolicyDocument=json.dumps(trust))["Role"]["Arn"]
+        do(iam.attach_role_policy, RoleName="reader", PolicyArn="arn:aws:iam::aws:policy/IAMReadOnlyAccess")
+        do(self.client("cloudtrail", self.ada).describe_trails)
+
+    def intrude(self) -> None:
+        iam, sts, trail = (self.client(service, self.ada) for service in ("iam", "sts", "cloudtrail"))
+        do, browser = self.do, self.client("iam", self.ada, user_agent="S3 Browser 10.9.9")
+        do(self.client("sts", self.ada, user_agent="TruffleHog 3").get_caller_identity, "sts_getcalleridentity_trufflehog")
+        for call in (trail.stop_logging, trail.update_trail, trail.delete_trail):
+            do(call, "cloudtrail_disable_logging", Name="bucket")
+        do(iam.create_access_key, "iam_backdoor_users_keys", UserName="clerk3")
+        do(iam.update_login_profile, "update_login_profile", UserName="clerk4", Password=PASSWORD + "!")
+        do(iam.update_saml_provider, "susp_saml_activity", SAMLProviderArn=f"arn:aws:iam::{self.account}:saml-provider/idp")
+        do(browser.create_user, "iam_s3browser_user_or_accesskey_creation", UserName="backup")
+        do(browser.create_login_profile, "iam_s3browser_loginprofile_creation", UserName="backup", Password=PASSWORD)
+        do(sts.get_session_token, "sts_getsessiontoken_misuse")
+        reader = self.client("iam", do(sts.assume_role, RoleArn=self.role, RoleSessionName="look")["Credentials"])
+        do(reader.get_user, "sts_assumerole_misuse", UserName="ada")
+        do(reader.get_group, "sts_assumerole_misuse", GroupName="staff")
+
+
+@contextlib.contextmanager
+def seaweed(folder: pathlib.Path, key: dict):
+    """An S3 store on loopback that takes one key. Gives a client with a bucket `audit`."""
+    credentials = [{"accessKey": key["AccessKeyId"], "secretKey": key["SecretAccessKey"]}]
+    (folder / "weed").mkdir()
+    (folder / "s3.json").write_text(json.dumps({"identities": [{"name": "ada", "credentials": credentials, "actions": ["Admin"]}]}))
+    ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
+    words = "server -dir=weed -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -filer -s3 -s3.config=s3.json -s3.port.iceberg=0"
+    words += " -s3.port.lance=0 -master.volumeSizeLimitMB=64 -volume.max=100 -volume.minFreeSpace=0 -volume.preStopSeconds=0"
+    words = [TOOLS / "trail/bin/weed", *words.split(), *(f"-{name}={port}" for name, port in ports.items())]
+    keys = {"aws_access_key_id": key["AccessKeyId"], "aws_secret_access_key": key["SecretAccessKey"]}
+    s3 = boto3.client("s3", "us-east-1", endpoint_url=f"http://127.0.0.1:{ports['s3.port']}", **keys)
+
+    def made():
+        with contextlib.suppress(BotoCoreError, ClientError):
+            return s3.create_bucket(Bucket="audit")
+
+    with subprocess.Popen(words, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
+        try:
+            until("the bucket", made)
+            yield s3
+        finally:
+            server.terminate()
+
+
+def read(stage: Stage, afternoon: Afternoon, s3) -> None:
+    files = stage.folder / "files"
+    until("all records", lambda: afternoon.all <= {record["eventID"] for record in delivered(files)})
+    records = [record for record in delivered(files) if record["recipientAccountId"] == afternoon.account]
+    found = sigma(records)
+    assert {rule: events for rule, events in found.items() if events} == afternoon.planted, (found, afternoon.planted)
+    acts = set().union(*afternoon.planted.values())
+    print(f"Sigma: {len(afternoon.planted)} of {len(found)} rules find the {len(acts)} planted acts among {len(records)} records, and nothing else")
+
+    scraper = lambda *words, text=None: subprocess.run([TOOLS / "trailscraper/bin/trailscraper", *words], input=text, capture_output=True, check=True).stdout
+    policy = json.loads(scraper("generate", text=scraper("select", "--log-dir", files, "--filter-assumed-role-arn", afternoon.role)))
+    used = {(action, arn.split(":")[5]) for s in policy["Statement"] for action in s["Action"] for arn in s["Resource"]}
+    assert used == {("iam:GetUser", "user/ada"), ("iam:GetGroup", "group/staff")}, policy
+    assert afternoon.all <= {record["eventID"] for record in json.loads(scraper("select", "--log-dir", files))["Records"]}
+    print("trailscraper: it reads all records, and the role's policy is what the role did")
+
+    env = environment(stage.cluster, afternoon.ada, stage.folder) | {"AWS_ENDPOINT_URL_S3": s3.meta.endpoint_url}
+    assert afternoon.all <= {event["EventId"] for event in json.loads(aws(env, "cloudtrail", "lookup-events"))["Events"]}
+    validates(env, s3, "audit", f"arn:aws:cloudtrail:{HOME}:{afternoon.account}:trail/bucket")
+    print("AWS CLI: it lists all events, says valid, and names a changed and a missing file")
+
+    judged, failed = prowler(env, "cloudtrail")
+    assert PASSING <= judged - failed, (judged, failed)
+    print("Prowler: these do not fail:", *sorted(judged - failed), "\nthese fail:", *sorted(failed))
+
+
+def main() -> None:
+    with staged(sys.argv[1]) as stage:
+        stage.start(FAST + sink("files", "folder", stage.folder / "files"))
+        profile, secret = stage.folder / "shop.toml", stage.folder / "secret"
+        stage.tidegate("account", "create", "shop", "shop@example.com", "--save-profile", profile, "--wait")
+        afternoon = Afternoon(Cluster(profile))
+        stage.stop()
+        secret.write_text(afternoon.ada["SecretAccessKey"])
+        with seaweed(stage.folder, afternoon.ada) as s3:
+            stage.start(sink("bucket", "s3", f"{s3.meta.endpoint_url}/audit", access_key_id=afternoon.ada["AccessKeyId"], secret_file=secret))
+            read(stage, afternoon, s3)
+
+
+if __name__ == "__main__":
+    main()
