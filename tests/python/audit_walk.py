@@ -25,7 +25,7 @@ EXAMPLES = json.loads(pathlib.Path(__file__).with_name("audit_examples.json").re
 MODELS = pathlib.Path(__file__).parents[2] / "crates/query/data"
 # Decisions are data events, and off by default.
 DECISIONS = re.compile("DecisionService/.*Authorize")
-SECRET = re.compile(r"password$|secret|seed$|private_key$|_code\d?$|assertion$|(session|identity|in)_token$|png$")
+SECRET = re.compile(r"password$|secret|seed$|private_key$|_code\d?$|assertion$|^(session|web_identity|trade_in)_token$|png$")
 PLANTED = "PLANTED-\u2603-secret"
 
 
@@ -160,7 +160,8 @@ def main() -> None:
         files = stage.folder / "files"
         stage.start(FAST + 'account_hosts = ["127.0.0.1"]\n' + sink("files", "folder", files), log="warn,openraft=off,tidegate=debug")
         door, profile = Door(stage.cluster, pathlib.Path(sys.argv[2]), *sys.argv[3:]), stage.cluster.profile
-        walk, issuer = Walk(door, door.caller(Key(profile["access_key_id"], profile["secret_access_key"]))), Issuer()
+        home = Door(stage.cluster, pathlib.Path(sys.argv[2]))
+        walk, issuer = Walk(door, home.caller(Key(profile["access_key_id"], profile["secret_access_key"]))), Issuer()
         issuer.add("one", "ES256")
         world = World(walk.root, walk.account, Pki(), Provider(), issuer)
         makers = parameters(world, walk.user("Nobody", {"Action": "s3:*"}), door.methods.methods)

@@ -369,7 +369,7 @@ def unserved() -> dict:
         "iam AcquireRole": lambda: template,
         "iam GetRoleTemplateVersion": lambda: template,
         "iam GetHumanReadableSummary": lambda: {"EntityArn": template["TemplateArn"]},
-        "sts GetDelegatedAccessToken": lambda: {"TradeInToken": "x"},
+        "sts GetDelegatedAccessToken": lambda: {"TradeInToken": "traded-in"},
     }
 
 
