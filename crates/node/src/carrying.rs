@@ -140,7 +140,7 @@ pub(crate) fn elsewhere() -> ServiceError {
     )
 }
 
-fn pairs(headers: &HeaderMap) -> Vec<Header> {
+pub(crate) fn pairs(headers: &HeaderMap) -> Vec<Header> {
     let pair = |(name, value): (&HeaderName, &HeaderValue)| Header {
         name: name.as_str().to_owned(),
         value: Bytes::copy_from_slice(value.as_bytes()),

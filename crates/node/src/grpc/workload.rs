@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status};
 
 use super::{methods::methods, status::refuse, wire};
 use crate::{
-    audit,
+    audit, carrying,
     core::Core,
     dial::PeerIdentity,
     operations::{self, Done, Subject, draw},
@@ -202,6 +202,7 @@ impl WorkloadHandler {
                 .map(|peer| peer.address.to_string())
                 .unwrap_or_default(),
             arrival: request.extensions().get().cloned(),
+            headers: carrying::pairs(request.metadata().as_ref()),
             ..CarriedCall::default()
         };
         let r = request.into_inner();
