@@ -101,12 +101,17 @@ fn attribute(key: &str, value: &str) -> LookupAttribute {
     LookupAttribute { attribute_key: key.to_owned(), attribute_value: value.to_owned() }
 }
 
+/// Takes `user/ada`, as the table prints it, for `ada`.
+fn bare(name: &str) -> &str {
+    name.rsplit('/').next().filter(|_| !name.starts_with("arn:")).unwrap_or(name)
+}
+
 impl Filters {
     fn attributes(&self) -> Vec<LookupAttribute> {
         let source = self.source.map(|address| address.to_string());
         let named = [
-            ("Principal", self.who.as_deref()),
-            ("EventName", self.event.as_deref()),
+            ("Principal", self.who.as_deref().map(bare)),
+            ("EventName", self.event.as_deref().and_then(|name| name.rsplit(':').next())),
             ("SourceIPAddress", source.as_deref()),
             ("AccessKeyId", self.key.as_deref()),
             ("Session", self.session.as_deref()),
@@ -114,7 +119,7 @@ impl Filters {
             ("ReadOnly", self.changes.then_some("false")),
             ("Category", self.decisions.then_some("Data")),
         ];
-        let resources = self.resource.iter().map(|name| attribute("ResourceName", name));
+        let resources = self.resource.iter().map(|name| attribute("ResourceName", bare(name)));
         resources
             .chain(named.into_iter().filter_map(|(key, value)| Some(attribute(key, value?))))
             .collect()
@@ -329,7 +334,7 @@ pub(crate) async fn run(command: Command, globals: &Globals) -> Result<ExitCode,
                 search(asking(account, vec![attribute("EventId", &event_id)], since), 50, globals)
                     .await?;
             if records.is_empty() {
-                return Err(format!("the asked node has no event {event_id} of this account: a new one takes some seconds, an old one needs --since").into());
+                return Err(format!("the asked node has no event {event_id} of this account: give the whole id; a new event takes some seconds, an old one needs --since").into());
             }
             for record in records {
                 if !for_programs(globals.output, &record)? {

@@ -66,6 +66,7 @@ impl Hole {
         let table = fs::read_to_string("/proc/net/tcp").unwrap();
         let inodes: Vec<String> = table
             .lines()
+            .filter(|line| line.contains(&port))
             .map(|line| line.split_whitespace().collect::<Vec<_>>())
             .filter(|cells| cells.get(1).is_some_and(|local| local.ends_with(&port)))
             .filter_map(|cells| cells.get(9).map(|inode| format!("socket:[{inode}]")))
@@ -99,7 +100,9 @@ async fn proxy(listener: TcpListener, hole: Arc<Hole>, node: u64, target: String
     while let Ok((caller, from)) = listener.accept().await {
         let (hole, target) = (Arc::clone(&hole), target.clone());
         tokio::spawn(async move {
-            let concerned = node == ALONE || hole.is_from_alone(from);
+            // A machine with many sockets has a long table, and other connections must not wait for it.
+            let concerned =
+                node == ALONE || tokio::task::block_in_place(|| hole.is_from_alone(from));
             if concerned && hole.open.load(Ordering::SeqCst) {
                 // Neither refused nor answered.
                 std::future::pending::<()>().await;

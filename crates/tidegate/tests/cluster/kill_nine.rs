@@ -115,8 +115,11 @@ async fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
         let so_far = writers.acknowledged().len();
         println!("round {round}: n{victim} was killed, {so_far} writes are acknowledged");
     }
+    eventually("enough writes are acknowledged", async || {
+        writers.acknowledged().len() > 10 * rounds
+    })
+    .await;
     let wanted = writers.stop().await;
-    assert!(wanted.len() > 10 * rounds, "only {} writes were acknowledged", wanted.len());
     check(&cluster, &wanted).await;
     println!(
         "{} acknowledged writes, none missing on any of five nodes, digests equal",

@@ -82,6 +82,10 @@ async fn voters_change_under_load_and_lose_nothing() {
     let _changed: ChangeVotersResponse = call(&third, CHANGE, change(&[1, 3, 6])).await.unwrap();
     settled(&cluster, 4, &[1, 3, 6]).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
+    eventually("the writer has come far", async || {
+        users(&third, None).await.is_ok_and(|all| all.contains("written20"))
+    })
+    .await;
     stop.store(true, Ordering::Relaxed);
     let made = writer.await.unwrap();
 

@@ -259,7 +259,10 @@ impl Report {
         let verdict = if self.findings.is_empty() { "valid" } else { "NOT VALID" };
         let mut lines = self.findings.clone();
         lines.push(format!("{verdict}: {digests} digests and {log_files} log files are as they were written, up to {until}"));
-        if !self.witnesses.is_empty() {
+        if *digests == 0 {
+            lines.push("is this the place that holds the folder AWSLogs?".to_owned());
+        }
+        if self.findings.is_empty() && !self.witnesses.is_empty() {
             lines.push(format!(
                 "countersigned by {}",
                 self.witnesses.iter().cloned().collect::<Vec<_>>().join(", ")
