@@ -21,6 +21,7 @@ const LEAKED_TOO: &str = concat!(
     r#""Statement":[{"Sid":"TidegateChanges","Effect":"Deny","Resource":"*","Action":["#,
     r#""tidegate:AddGroup","tidegate:ChangeVoters","tidegate:ChooseAccountId","#,
     r#""tidegate:ConfigureLinkModel","tidegate:CreateAccount","tidegate:CreateJoinToken","#,
+    r#""tidegate:CreateSink","tidegate:DeleteSink","#,
     r#""tidegate:DeleteAccount","tidegate:DeleteHardwareToken","tidegate:DrainNode","#,
     r#""tidegate:EndInstance","tidegate:EvictNode","tidegate:ImportHardwareToken","#,
     r#""tidegate:LiftQuarantine","tidegate:MoveAccount","#,
