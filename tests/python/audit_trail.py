@@ -152,7 +152,7 @@ class Story:
             getattr(self.trail, call)(**given)
             refused("AccessDeniedException", 400, getattr(intern, call), **given)
         until("the refusals", lambda: len(self.search("--who", "bob", "--since", "2d", "--denied")) == 22)
-        assert len(self.search("--error", "OperationNotPermittedException")) == 4
+        until("the tries", lambda: len(self.search("--error", "OperationNotPermittedException")) == 4)
         assert "only a cluster operator" in self.stage.tidegate("--profile", self.profile, "audit", "search", "--account", OPERATOR, code=1).stderr
 
     def the_other_account_learns_only_ids(self) -> None:
