@@ -51,7 +51,7 @@ pub use session::{
 };
 pub use sigv4::{
     AuthnError, CachedKey, HttpRequest, Presented, SigningKey, SigningKeyCache, UNSIGNED_PAYLOAD,
-    amz_date, payload_hash, sign, sign_put, string_to_sign,
+    amz_date, payload_hash, sign, sign_put, sign_request, string_to_sign,
 };
 pub use ssh_key::{SshKey, SshKeyError};
 pub use totp::{SEED_BYTES, Seed, SeedError};

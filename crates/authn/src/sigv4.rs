@@ -301,18 +301,35 @@ pub fn sign_put(
     path: &str,
     headers: &[(&str, &str)],
 ) -> String {
+    sign_request(access_key_id, secret, (region, "s3"), ("PUT", path), headers)
+}
+
+/// The same for any service and method.
+pub fn sign_request(
+    access_key_id: &str,
+    secret: &Secret,
+    (region, service): (&str, &str),
+    (method, path): (&str, &str),
+    headers: &[(&str, &str)],
+) -> String {
     let header =
         |wanted: &str| headers.iter().find(|(name, _)| *name == wanted).map_or("", |h| h.1);
     let (amz_date, hash) = (header("x-amz-date"), header("x-amz-content-sha256"));
     let lines: String = headers.iter().flat_map(|(name, value)| [name, ":", value, "\n"]).collect();
     let names = headers.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(";");
-    let signed =
-        of_canonical(&format!("PUT\n{path}\n\n{lines}\n{names}\n{hash}"), amz_date, region, "s3");
+    let signed = of_canonical(
+        &format!("{method}\n{path}\n\n{lines}\n{names}\n{hash}"),
+        amz_date,
+        region,
+        service,
+    );
     let date = amz_date.get(..8).unwrap_or_default();
-    let signature =
-        hex::encode(hmac::sign(&SigningKey::of(secret, date, region, "s3").0, signed.as_bytes()));
+    let signature = hex::encode(hmac::sign(
+        &SigningKey::of(secret, date, region, service).0,
+        signed.as_bytes(),
+    ));
     format!(
-        "{ALGORITHM} Credential={access_key_id}/{date}/{region}/s3/aws4_request, SignedHeaders={names}, Signature={signature}"
+        "{ALGORITHM} Credential={access_key_id}/{date}/{region}/{service}/aws4_request, SignedHeaders={names}, Signature={signature}"
     )
 }
 

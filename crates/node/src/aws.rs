@@ -13,7 +13,7 @@ mod recorded;
 
 use std::{convert::Infallible, io, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt as _};
+use futures::{FutureExt as _, Stream, StreamExt as _};
 use http::{Request, Response};
 use http_body_util::Full;
 use hyper::{body::Incoming, service::service_fn};
@@ -29,11 +29,15 @@ use tonic::transport::server::Connected;
 
 pub(crate) use self::{
     admit::GLOBAL,
-    call::{carried, verified},
+    call::{carried, from_console, verified},
     handlers::sts::packed_percent,
     headers::SHOWN_CALLER,
 };
-use crate::{core::Core, dial::Accepted};
+use crate::{
+    core::Core,
+    dial::{Accepted, PeerIdentity},
+    platform::BoxFuture,
+};
 
 /// Bytes of a request's headers. A session token has some hundred, and session policies up to some thousand more.
 const HEADERS_BYTES_MAX: u32 = 64 << 10;
@@ -67,10 +71,27 @@ fn builder() -> Builder<TokioExecutor> {
 pub(crate) async fn serve(
     core: Arc<Core>,
     incoming: impl Stream<Item = io::Result<Accepted>> + Send,
+    stop: watch::Receiver<bool>,
+) {
+    let places = Arc::new(Semaphore::new(core.config.limits.calls_max));
+    let handler: Handler = Arc::new(move |request, peer| {
+        let (core, places) = (Arc::clone(&core), Arc::clone(&places));
+        Box::pin(async move { call::answer(&core, &places, request, &peer).await })
+    });
+    serve_http(handler, incoming, stop).await;
+}
+
+/// Answers one request.
+pub(crate) type Handler =
+    Arc<dyn Fn(Request<Incoming>, Arc<PeerIdentity>) -> BoxFuture<Response<Body>> + Send + Sync>;
+
+/// Serves HTTP/1.1 and HTTP/2 until the node stops. The console's door uses it, too.
+pub(crate) async fn serve_http(
+    handler: Handler,
+    incoming: impl Stream<Item = io::Result<Accepted>> + Send,
     mut stop: watch::Receiver<bool>,
 ) {
     let builder = Arc::new(builder());
-    let places = Arc::new(Semaphore::new(core.config.limits.calls_max));
     let mut connections = JoinSet::new();
     let mut incoming = core::pin::pin!(incoming);
     loop {
@@ -81,18 +102,12 @@ pub(crate) async fn serve(
         };
         let Some(accepted) = accepted else { break };
         let Ok(accepted) = accepted else { continue };
-        let (core, places, builder) =
-            (Arc::clone(&core), Arc::clone(&places), Arc::clone(&builder));
+        let (handler, builder) = (Arc::clone(&handler), Arc::clone(&builder));
         let mut stopped = stop.clone();
         connections.spawn(async move {
             let peer = Arc::new(accepted.connect_info());
-            let service = service_fn(move |request: Request<Incoming>| {
-                let (core, places) = (Arc::clone(&core), Arc::clone(&places));
-                let peer = Arc::clone(&peer);
-                async move {
-                    let answer = Box::pin(call::answer(&core, &places, request, &peer)).await;
-                    Ok::<Response<Body>, Infallible>(answer)
-                }
+            let service = service_fn(move |request| {
+                handler(request, Arc::clone(&peer)).map(Ok::<_, Infallible>)
             });
             let connection = builder.serve_connection(TokioIo::new(accepted), service);
             let mut connection = core::pin::pin!(connection);
@@ -108,7 +123,7 @@ pub(crate) async fn serve(
                 }
             };
             if let Err(error) = served {
-                tracing::debug!(%error, "a connection of an AWS client ended");
+                tracing::debug!(%error, "a connection of an HTTP client ended");
             }
         });
     }

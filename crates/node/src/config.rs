@@ -1,6 +1,7 @@
 //! A node's settings, as its TOML file has them. Unknown keys are errors.
 
 pub mod audit;
+pub mod console;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -68,6 +69,9 @@ pub struct NodeConfig {
     /// The audit trail.
     #[serde(default, skip_serializing_if = "audit::Audit::is_default")]
     pub audit: audit::Audit,
+    /// The pages for people.
+    #[serde(default, skip_serializing_if = "console::Console::is_default")]
+    pub console: console::Console,
     /// Links between regions that this node shapes from the start. Only on a cluster that was created in development mode; ignored, with
     /// an error in the log, on any other.
     #[serde(default)]
@@ -92,7 +96,10 @@ pub struct Listen {
     /// The AWS Query protocol of IAM and STS, over TLS. Empty: not served.
     #[serde(default)]
     pub aws: String,
-    /// Load balancers before the two addresses for clients: IP addresses, or blocks such as `10.0.0.0/8`. Connections from them begin with
+    /// The console and its sign-in, for browsers. It needs `console.url`. Empty: not served.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub console: String,
+    /// Load balancers before the addresses for clients: IP addresses, or blocks such as `10.0.0.0/8`. Connections from them begin with
     /// version 2 of the PROXY protocol, which says where the client is. From anywhere else it is refused.
     #[serde(default)]
     pub proxies: Vec<String>,
@@ -498,6 +505,7 @@ impl NodeConfig {
         }
         self.federation.check()?;
         self.audit.check()?;
+        self.console.check(&self.listen.console)?;
         if !self.links.is_empty() && self.founding.as_ref().is_some_and(|f| !f.development) {
             return refuse("links", "only a cluster in development mode has them");
         }

@@ -140,6 +140,14 @@ fn services(core: &Arc<Core>) -> Routes {
     routes.routes()
 }
 
+/// The clients' door without a listener.
+pub(crate) type InnerDoor = auth::Auth<Routes>;
+
+/// Makes one, for the calls that the console signs.
+pub(crate) fn inner_door(core: &Arc<Core>) -> InnerDoor {
+    tower::Layer::layer(&auth::AuthLayer::new(Arc::clone(core)), services(core))
+}
+
 /// Serves clients until the node stops.
 pub(crate) async fn serve_clients(
     core: Arc<Core>,

@@ -29,6 +29,7 @@ use crate::{
     clock::ClusterClock,
     collection::Collection,
     config::NodeConfig,
+    console,
     core::{Core, OwnHealth, Standing},
     departure,
     dial::{Dialer, Greeting, incoming},
@@ -135,6 +136,7 @@ async fn listen(
         .clone()
         .map_or_else(|| Greeting::KnownPeers(Arc::clone(&core.platform)), Greeting::Peers);
     let aws_greeting = tls.clone().map_or(Greeting::Plain, Greeting::Aws);
+    let console_greeting = console::greeting(&core.config.console, tls.clone())?;
     let client_greeting = tls.map_or(Greeting::Plain, Greeting::Clients);
     let listener = bind(&core.platform, &at.peer).await?;
     let listener = incoming(listener, peer_greeting, Proxies::default(), connections_max);
@@ -145,6 +147,11 @@ async fn listen(
     let listener = incoming(listener, client_greeting, proxies.clone(), connections_max);
     let clients = grpc::serve_clients(Arc::clone(core), listener, closed.clone());
     let mut doors = vec![tokio::spawn(clients)];
+    if !at.console.is_empty() {
+        let listener = bind(&core.platform, &at.console).await?;
+        let listener = incoming(listener, console_greeting, proxies.clone(), connections_max);
+        doors.push(tokio::spawn(console::serve(Arc::clone(core), listener, closed.clone())));
+    }
     if !at.aws.is_empty() {
         let listener = bind(&core.platform, &at.aws).await?;
         let listener = incoming(listener, aws_greeting, proxies, connections_max);

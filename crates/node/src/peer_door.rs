@@ -17,7 +17,7 @@ use prost::Message as _;
 use tidegate_audit::{Block, Kind};
 use tidegate_proto::membership::v1::RecoveryOrder;
 use tidegate_proto::peer::v1::{
-    AccountDigestsRequest, CarryRequest, ComeBackRequest, ForwardRequest, GossipRequest,
+    AccountDigestsRequest, CarryRequest, ComeBackRequest, Door, ForwardRequest, GossipRequest,
     GrantRequest, IntroduceRequest, PullTrailRequest, RaftRequest, ReadIndexRequest,
     RecoverRequest, RememberRequest, TransferLeaderRequest,
 };
@@ -56,8 +56,13 @@ pub(crate) struct Refill {
 
 /// True if a peer has gossiped a moment ago, or this node has only just started.
 pub(crate) fn hears(core: &Core, peer: NodeId) -> bool {
+    silence(core, peer) < SILENCE
+}
+
+/// The time since a peer's last gossip, or since this node's start.
+pub(crate) fn silence(core: &Core, peer: NodeId) -> Duration {
     let last = core.peer_door.heard.lock().get(&peer).copied().unwrap_or(core.own.started);
-    core.platform.monotonic() < last + SILENCE
+    core.platform.monotonic().saturating_sub(last)
 }
 
 /// Refuses a peer that asks for costly work too often.
@@ -228,6 +233,14 @@ fn check_serves_others(core: &Core) -> Result<(), Status> {
 /// The call then passes the clients' own door, which verifies the client's proof.
 impl Row for CarryRequest {
     fn check(&self, core: &Core, _: NodeId) -> Result<(), Status> {
+        // The console of a development cluster sets links and holds changes at every node.
+        let is_about_node = |uri: &str| {
+            uri.starts_with("/tidegate.cluster.v1.") || uri.ends_with("/GetReplicationStatus")
+        };
+        let call = self.call.as_ref().filter(|call| call.door() == Door::Grpc);
+        if Core::development(&core.views.load()) && call.is_some_and(|c| is_about_node(&c.uri)) {
+            return Ok(());
+        }
         check_serves_others(core)
     }
 }

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use tidegate_consensus::RaftMessage;
 use tidegate_proto::peer::v1::{
-    GossipRequest, Hello, Lane as WireLane, gossip_request::Frame,
+    CarryRequest, CarryResponse, GossipRequest, Hello, Lane as WireLane, gossip_request::Frame,
     peer_service_client::PeerServiceClient,
 };
 use tidegate_replica::{Lane, NodeId, RegionName};
@@ -221,6 +221,20 @@ impl Peers {
             Ok(answer?.into_inner())
         };
         self.there_and_back(&peer, deadline, exchange).await
+    }
+
+    /// Carries a call past the link model, so that the console can heal a link that it has cut.
+    pub(crate) async fn carry_unshaped(
+        &self,
+        to: NodeId,
+        deadline: Duration,
+        request: CarryRequest,
+    ) -> Result<CarryResponse, CallError> {
+        let peer = self.known.read().get(&to).cloned().ok_or(CallError::Unknown(to))?;
+        let exchange =
+            async { Ok(self.client(to, &peer).await?.carry(request).await?.into_inner()) };
+        let answer = tokio::time::timeout(deadline, exchange).await;
+        answer.unwrap_or(Err(CallError::Deadline)).inspect_err(|_| *peer.calls.lock() = None)
     }
 
     async fn client(

@@ -6,6 +6,7 @@ use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
     pki_types::{CertificateDer, PrivateKeyDer, ServerName, pem::PemObject},
     server::WebPkiClientVerifier,
+    sign::{CertifiedKey, SingleCertAndKey},
 };
 use tidegate_policy::UnixMillis;
 use tidegate_replica::NodeId;
@@ -114,6 +115,18 @@ impl NodeTls {
             refused: Arc::default(),
             expires,
         })
+    }
+
+    /// The same with another certificate for clients of HTTP.
+    pub(crate) fn presenting(self, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
+        let chain = certificates(certificate)?;
+        let key = PrivateKeyDer::from_pem_file(key)
+            .map_err(|source| TlsError::Pem { path: key.display().to_string(), source })?;
+        let mut config = ServerConfig::clone(self.aws.config());
+        let certified = CertifiedKey::from_der(chain, key, config.crypto_provider())
+            .map_err(|e| TlsError::Unusable(e.into()))?;
+        config.cert_resolver = Arc::new(SingleCertAndKey::from(certified));
+        Ok(Self { aws: TlsAcceptor::from(Arc::new(config)), ..self })
     }
 
     /// Takes a peer's connection and says which node its certificate names.

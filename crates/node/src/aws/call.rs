@@ -102,20 +102,44 @@ pub(super) async fn answer(
     let Ok(_place) = places.try_acquire() else {
         return turned_away(core, &parts, &id, &throttled());
     };
+    arrived(core, &parts, &body, peer, &id, span).await
+}
+
+/// Answers a request that the console has signed for a person.
+pub(crate) async fn from_console(
+    core: &Core,
+    mut parts: Parts,
+    body: &Bytes,
+    peer: &PeerIdentity,
+) -> Response<Full<Bytes>> {
+    audit::call::arrive(core, &mut parts, Some(peer));
+    let span = tracing::info_span!("call", path = "console", node = %core.me);
+    arrived(core, &parts, body, peer, &answer::request_id(core), span).await
+}
+
+/// Answers a request whose body has arrived: here, or by a voter.
+async fn arrived(
+    core: &Core,
+    parts: &Parts,
+    body: &Bytes,
+    peer: &PeerIdentity,
+    id: &str,
+    span: tracing::Span,
+) -> Response<Full<Bytes>> {
     let (address, place) = (peer.address, peer.place.as_deref());
-    let came = Came { parts: &parts, body: &body, address, place, carrier: None };
+    let came = Came { parts, body, address, place, carrier: None };
     let end = core.platform.monotonic() + core.patience();
     loop {
-        let record = came.record(core, &id);
+        let record = came.record(core, id);
         let served =
-            Box::pin(tracing::Instrument::instrument(serve(core, &came, &id), span.clone()));
+            Box::pin(tracing::Instrument::instrument(serve(core, &came, id), span.clone()));
         let served = record.scope(served);
         let (answer, to) =
             if core.carries() { carrying::noting(served).await } else { (served.await, None) };
-        let Some(to) = to else { return finish(core, record, &id, answer).await };
+        let Some(to) = to else { return finish(core, record, id, answer).await };
         let refusal: Refusal = match record.scope(carry(core, to, &came)).await {
             Ok(Some(answer)) => return answer,
-            Ok(None) if to.optional => return finish(core, record, &id, answer).await,
+            Ok(None) if to.optional => return finish(core, record, id, answer).await,
             Ok(None) if core.platform.monotonic() < end => {
                 record.discard();
                 continue;
@@ -123,9 +147,9 @@ pub(super) async fn answer(
             Ok(None) => carrying::elsewhere().into(),
             Err(error) => error.into(),
         };
-        let answer = answer::refused(core, &id, (None, Form::Xml), &refusal);
+        let answer = answer::refused(core, id, (None, Form::Xml), &refusal);
         record.refuse(refusal);
-        return finish(core, record, &id, answer).await;
+        return finish(core, record, id, answer).await;
     }
 }
 

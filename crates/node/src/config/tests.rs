@@ -13,6 +13,7 @@ fn example() -> NodeConfig {
             grpc: "127.0.0.1:7401".into(),
             peer: "127.0.0.1:7501".into(),
             aws: String::new(),
+            console: String::new(),
             metrics: String::new(),
             advertised_grpc: None,
             advertised_peer: None,
@@ -20,6 +21,7 @@ fn example() -> NodeConfig {
         tls: Tls { ca: "ca.pem".into(), certificate: "n1.pem".into(), key: "n1.key".into() },
         cluster_key: "cluster.key".into(),
         sealing_key: None,
+        console: console::Console::default(),
         recovery_key: None,
         peers: vec![Peer {
             node: 2,

@@ -11,6 +11,7 @@ use rcgen::KeyPair;
 use serde::{Deserialize, Serialize};
 use tidegate_node::config::{
     Federation, Founding, Gossip, Limits, Listen, NodeConfig, Peer, Raft, Store, Telemetry, Tls,
+    console::Console,
 };
 
 use super::{
@@ -164,6 +165,9 @@ pub(crate) struct Endpoint {
     /// Its address for clients of AWS, `https://host:port`; empty: it has none.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) aws: String,
+    /// The URL of its console; empty: it serves none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) console: String,
 }
 
 /// A development cluster's folder.
@@ -286,10 +290,11 @@ impl Layout {
             authority.issue(&home, peer.node, &peer.region, place.certified().as_deref())?;
             let mut config = node_config(&folder, peer, *ports, &peers, (&key_id, voters));
             if let Some(address) = place.listen {
-                let [grpc, _, _, aws] = ports;
+                let [grpc, _, _, aws, console] = ports;
                 config.listen.advertised_grpc = Some(format!("{}:{grpc}", place.host()));
                 config.listen.grpc = SocketAddr::new(address, *grpc).to_string();
                 config.listen.aws = SocketAddr::new(address, *aws).to_string();
+                config.listen.console = SocketAddr::new(address, *console).to_string();
             }
             write_private(&self.config_path(peer.node), &config.to_toml()?)?;
         }
@@ -297,11 +302,12 @@ impl Layout {
         let endpoints: Vec<Endpoint> = peers
             .iter()
             .zip(&ports)
-            .map(|(p, [grpc, _, _, aws])| Endpoint {
+            .map(|(p, [grpc, _, _, aws, console])| Endpoint {
                 region: p.region.clone(),
                 node: format!("n{}", p.node),
                 address: format!("https://{host}:{grpc}"),
                 aws: format!("https://{host}:{aws}"),
+                console: format!("http://localhost:{console}"),
             })
             .collect();
         let home = endpoints.first().map(|e| e.region.clone());
@@ -327,9 +333,9 @@ impl Layout {
         let home = folder.join(format!("n{number}"));
         fs::create_dir_all(&home).map_err(io_error(&home))?;
         Authority::open(&folder, "dev")?.issue(&home, number, region, None)?;
-        let mut ports = free_ports(4).map_err(io_error(&folder))?.into_iter();
+        let mut ports = free_ports(5).map_err(io_error(&folder))?.into_iter();
         let mut port = || ports.next().unwrap_or_default();
-        let ports = [port(), port(), port(), port()];
+        let ports = [port(), port(), port(), port(), port()];
         let peer = Peer {
             node: number,
             region: region.to_owned(),
@@ -354,19 +360,19 @@ impl Layout {
         Ok(write_private(&self.folder.join("cluster.key"), &hex::encode(key))?)
     }
 
-    fn ports(nodes: usize, base_port: u16) -> io::Result<Vec<[u16; 4]>> {
+    fn ports(nodes: usize, base_port: u16) -> io::Result<Vec<[u16; 5]>> {
         if base_port != 0 {
             return Ok((1u16..)
                 .take(nodes)
-                .map(|n| [0, 100, 200, 300].map(|of| base_port + of + n))
+                .map(|n| [0, 100, 200, 300, 400].map(|of| base_port + of + n))
                 .collect());
         }
-        let ports = free_ports(nodes * 4)?;
-        Ok(ports.chunks_exact(4).filter_map(|c| <[u16; 4]>::try_from(c).ok()).collect())
+        let ports = free_ports(nodes * 5)?;
+        Ok(ports.chunks_exact(5).filter_map(|c| <[u16; 5]>::try_from(c).ok()).collect())
     }
 }
 
-fn peers(regions: &[(String, Vec<u64>)], ports: &[[u16; 4]]) -> Vec<Peer> {
+fn peers(regions: &[(String, Vec<u64>)], ports: &[[u16; 5]]) -> Vec<Peer> {
     let nodes = regions.iter().flat_map(|(region, nodes)| nodes.iter().map(move |n| (region, *n)));
     nodes
         .zip(ports)
@@ -382,7 +388,7 @@ fn peers(regions: &[(String, Vec<u64>)], ports: &[[u16; 4]]) -> Vec<Peer> {
 fn node_config(
     folder: &Path,
     me: &Peer,
-    ports: [u16; 4],
+    ports: [u16; 5],
     peers: &[Peer],
     (key_id, voters): (&str, &[u64]),
 ) -> NodeConfig {
@@ -406,6 +412,7 @@ fn node_config(
             grpc: me.grpc.clone(),
             peer: me.address.clone(),
             aws: format!("127.0.0.1:{}", ports[3]),
+            console: format!("127.0.0.1:{}", ports[4]),
             metrics: format!("127.0.0.1:{}", ports[2]),
             advertised_grpc: None,
             advertised_peer: None,
@@ -429,6 +436,7 @@ fn node_config(
         federation: Federation::default(),
         links: Vec::new(),
         audit: tidegate_node::config::audit::Audit::default(),
+        console: Console { url: format!("http://localhost:{}", ports[4]), ..Console::default() },
         relearn: false,
         distrust: None,
     }

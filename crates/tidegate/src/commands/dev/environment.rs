@@ -103,6 +103,7 @@ mod tests {
             node: "n1".into(),
             address: String::new(),
             aws: "https://127.0.0.1:7701".into(),
+            console: String::new(),
         };
         let profile = Profile {
             access_key_id: "AKIA1".into(),

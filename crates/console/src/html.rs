@@ -1,0 +1,33 @@
+//! Markup that a template has made, and that another template takes without escaping it.
+
+use core::fmt;
+
+use askama::{Template, filters::HtmlSafe};
+
+/// A drawn template.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Html(String);
+
+impl Html {
+    pub(crate) fn of(template: &impl Template) -> Self {
+        Self(template.render().unwrap_or_else(|_| "This part can’t be drawn.".to_owned()))
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+impl FromIterator<Self> for Html {
+    fn from_iter<I: IntoIterator<Item = Self>>(parts: I) -> Self {
+        Self(parts.into_iter().map(|part| part.0).collect())
+    }
+}
+
+impl fmt::Display for Html {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0)
+    }
+}
+
+impl HtmlSafe for Html {}

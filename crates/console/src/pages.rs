@@ -1,0 +1,19 @@
+//! The pages, in the order of the menu.
+
+pub(crate) mod home;
+
+pub(crate) mod map;
+
+pub(crate) mod credentials;
+pub(crate) mod entity;
+pub(crate) mod list;
+pub(crate) mod quarantine;
+pub(crate) mod suggestions;
+
+pub(crate) mod editor;
+pub(crate) mod policy;
+pub(crate) mod why;
+
+pub(crate) mod audit;
+pub(crate) mod cluster;
+pub(crate) mod development;

@@ -1,0 +1,93 @@
+//! The editor of managed, inline and trust policies: findings beside the lines, and the effect of
+//! the draft before it is saved.
+
+mod impact;
+mod target;
+mod usage;
+
+use askama::Template;
+use tidegate_model::DOCUMENT_BYTES_MAX;
+use tidegate_policy::{Finding, LintLevel, PolicyKind, lint_text};
+
+use self::{impact::Impact, target::Target};
+use crate::{
+    code,
+    frame::Page,
+    node::{Offer, Refusal},
+    visit::Visit,
+};
+
+/// Findings that are shown.
+const FINDINGS_MAX: usize = 30;
+
+#[derive(Template)]
+#[template(path = "editor.html")]
+struct Editor<'a> {
+    visit: &'a Visit<'a>,
+    target: Target,
+    draft: String,
+    findings: Vec<Finding>,
+    impact: Impact,
+    may_save: bool,
+}
+
+fn level(finding: &Finding) -> &'static str {
+    match finding.code.level() {
+        LintLevel::Error => "Error",
+        LintLevel::SecurityWarning => "Risk",
+        LintLevel::Warning => "Warning",
+        LintLevel::Suggestion => "Hint",
+    }
+}
+
+/// Names a finding by its kind and place. If the text has changed since, its fix does nothing.
+fn name(finding: &Finding) -> String {
+    format!("{}@{}", finding.code, finding.span.start)
+}
+
+fn remedy(finding: &Finding) -> Option<String> {
+    let replacement = finding.fix.as_ref()?.replacement.trim().replace('"', "");
+    Some(if replacement.is_empty() {
+        "Remove it".to_owned()
+    } else {
+        format!("Write {replacement}")
+    })
+}
+
+/// Applies the named fix, and gives the text with its findings.
+fn checked(mut draft: String, kind: PolicyKind, fix: &str) -> (String, Vec<Finding>) {
+    let mut findings = lint_text(&draft, kind);
+    if let Some(fix) = findings.iter().find(|f| name(f) == fix).and_then(|f| f.fix.as_ref()) {
+        draft = fix.apply(&draft);
+        findings = lint_text(&draft, kind);
+    }
+    findings.sort_by_key(|finding| finding.code.level());
+    findings.truncate(FINDINGS_MAX);
+    findings.sort_by_key(|finding| finding.line);
+    (draft, findings)
+}
+
+pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
+    let target = Target::read(visit).await?;
+    let saved = code::readable(&target.text);
+    let posted = visit.request.form.iter().find(|(name, _)| *name == target.text_field);
+    let draft = posted.map_or_else(|| saved.clone(), |(_, text)| text.to_owned());
+    let (kind, fix) = (target.kind(), visit.posted("fix").to_owned());
+    let (draft, findings, impact) = if draft.len() > DOCUMENT_BYTES_MAX {
+        (draft, Vec::new(), Impact::unknown("The text is too long for a policy."))
+    } else {
+        let (draft, findings) = visit.compute(move || checked(draft, kind, &fix)).await?;
+        let impact = if draft == saved && target.name_field.is_none() {
+            Impact::nobody("Nothing is changed yet.")
+        } else {
+            Impact::of(visit, &target, &draft)
+                .await
+                .unwrap_or_else(|refusal| Impact::unknown(&refusal.message))
+        };
+        (draft, findings, impact)
+    };
+    let may_save = visit.node.offer(&format!("iam:{}", target.operation), target.arn.as_deref())
+        != Offer::Refused;
+    let editor = Editor { visit, target, draft, findings, impact, may_save };
+    Ok(Page::new(&editor.target.heading, &editor))
+}
