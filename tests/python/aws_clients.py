@@ -301,7 +301,7 @@ def besides(iam) -> None:
     assert policy["MinimumPasswordLength"] == 6 and not policy["RequireSymbols"], policy
     message = refused("PasswordPolicyViolation", 400, iam.create_login_profile, UserName="ada", Password="password")
     assert message == "Password should have at least one number", message
-    login = iam.create_login_profile(UserName="ada", Password="passw0rd", PasswordResetRequired=True)["LoginProfile"]
+    login = iam.create_login_profile(UserName="ada", Password="tidew0rd", PasswordResetRequired=True)["LoginProfile"]
     assert login["PasswordResetRequired"] and login["UserName"] == "ada", login
     iam.update_login_profile(UserName="ada", PasswordResetRequired=False)
     assert not iam.get_login_profile(UserName="ada")["LoginProfile"]["PasswordResetRequired"]

@@ -8,11 +8,13 @@ BEARER = {
     "WorkloadService/GetRoleCredentials": SECRET,
 }
 
-# Operations that anybody with a key may call, whatever policies say.
+# Operations that no policy decides: anybody with a key may call them, or only the root user.
 ALLOWED = {
     **BEARER,
     "sts GetCallerIdentity": "AWS: no permissions are required, not even with an explicit deny",
     "StsService/GetCallerIdentity": "the same",
+    "SignInService/SetRootPassword": "only the root user: the row shows the refusal",
+    "SignInService/CancelRootRecovery": "the same",
     "sts GetSessionToken": "AWS: no permissions are required; policies can't control it",
 }
 

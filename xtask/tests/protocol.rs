@@ -17,7 +17,10 @@ use prost::Message;
 const WRITE: &str = "TIDEGATE_GENERATE";
 
 /// Messages that no log may show. They hold signatures, new secrets, and keys to sign with.
-const SECRET: [&str; 9] = [
+const SECRET: [&str; 12] = [
+    ".tidegate.iam.v1.CreatedAccessKey",
+    ".tidegate.iam.v1.PutSignInProviderRequest",
+    ".tidegate.iam.v1.SetRootPasswordRequest",
     ".tidegate.audit.v1.CreateSinkRequest",
     ".tidegate.iam.v1.ImportHardwareTokenRequest",
     ".tidegate.peer.v1.Header",

@@ -12,6 +12,8 @@ pub const ADMINISTRATOR: &str = "administrator";
 pub const QUIET: &str = "quietDays";
 /// The fact of such an event if it comes from a new network.
 pub const NEW_NETWORK: &str = "newNetwork";
+/// The fact of a failed sign-in. It gives a keyed hash of the name: people type passwords there.
+pub const TRIED_NAME: &str = "nameHash";
 /// PCI DSS 8.2.6 calls an account inactive after so many days.
 pub const QUIET_DAYS: u64 = 90;
 
@@ -43,11 +45,15 @@ pub enum Rule {
     DormantKeyUsed,
     /// A quarantine has begun or was lifted.
     Quarantine,
+    /// An old refresh token or a used authorization code was shown again.
+    TokenReused,
+    /// The recovery of a root user was ordered or completed.
+    RootRecovery,
 }
 
 impl Rule {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 10] = [
         Self::RootUsed,
         Self::SinkFailed,
         Self::RecordsLost,
@@ -56,6 +62,8 @@ impl Rule {
         Self::ManyNamesTried,
         Self::DormantKeyUsed,
         Self::Quarantine,
+        Self::TokenReused,
+        Self::RootRecovery,
     ];
 }
 
@@ -97,6 +105,15 @@ fn hash(account: u64, text: &str) -> i64 {
     crate::Attribute::Principal.term(account, &text.replace('/', ":"))
 }
 
+/// The alarm for a change that has succeeded.
+fn of_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
+    let (rule, target) = match &*event.name {
+        "Quarantine" | "LiftQuarantine" => (Rule::Quarantine, event.resources.join(", ")),
+        _ => (Rule::AdministratorChanged, event.facts.get(ADMINISTRATOR)?.clone()),
+    };
+    Some((rule, format!("{caller} called {} on {target}", event.name)))
+}
+
 impl Watch {
     fn window(&mut self, rule: Rule, subject: i64, now: u64) -> &mut Window {
         if self.0.len() >= SUBJECTS_MAX {
@@ -128,7 +145,11 @@ impl Watch {
         };
         let mut raised = Vec::new();
         let caller = if who.arn.is_empty() { &who.principal_id } else { &who.arn };
-        if who.kind == "Root" && is_due(Rule::RootUsed, hash(*account, address), "", 1) {
+        let tried = event.facts.get(TRIED_NAME);
+        if who.kind == "Root"
+            && tried.is_none()
+            && is_due(Rule::RootUsed, hash(*account, address), "", 1)
+        {
             raised.push((Rule::RootUsed, format!("the root user called {name} from {address}")));
         }
         // All sessions of a role count as one.
@@ -143,8 +164,13 @@ impl Watch {
                 format!("{caller} was denied {REFUSALS} times within ten minutes"),
             ));
         }
-        if name == Failure::EVENT
-            && is_due(Rule::ManyNamesTried, hash(0, &network(address)), &who.access_key, NAMES)
+        if (name == Failure::EVENT || tried.is_some())
+            && is_due(
+                Rule::ManyNamesTried,
+                hash(0, &network(address)),
+                tried.unwrap_or(&who.access_key),
+                NAMES,
+            )
         {
             raised.push((
                 Rule::ManyNamesTried,
@@ -161,18 +187,7 @@ impl Watch {
             ));
         }
         if is_own && event.error_code.is_empty() {
-            if let Some(entity) = event.facts.get(ADMINISTRATOR) {
-                raised.push((
-                    Rule::AdministratorChanged,
-                    format!("{caller} called {name} on {entity}"),
-                ));
-            }
-            if matches!(&**name, "Quarantine" | "LiftQuarantine") {
-                raised.push((
-                    Rule::Quarantine,
-                    format!("{caller} called {name} on {}", event.resources.join(", ")),
-                ));
-            }
+            raised.extend(of_change(event, caller));
         }
         raised
             .into_iter()

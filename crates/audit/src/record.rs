@@ -109,6 +109,16 @@ impl Event {
         format!("{}.{domain}", self.service)
     }
 
+    fn type_name(&self) -> &'static str {
+        if self.is_report {
+            "AwsServiceEvent"
+        } else if self.service == "signin" && !self.name.contains("OAuth2") {
+            "AwsConsoleSignIn"
+        } else {
+            "AwsApiCall"
+        }
+    }
+
     /// A hash of who did what with which outcome. Two events with one id are one act only if it is equal.
     pub fn essence(&self) -> u64 {
         let who = &self.identity;
@@ -161,7 +171,7 @@ impl Found {
             "eventID": uuid(&event.id),
             "readOnly": event.read_only,
             "resources": event.resources.iter().map(resource).collect::<Value>(),
-            "eventType": if event.is_report { "AwsServiceEvent" } else { "AwsApiCall" },
+            "eventType": event.type_name(),
             "managementEvent": !event.is_data,
             "recipientAccountId": account(event.account),
             "sharedEventID": (!event.shared_id.is_empty()).then(|| uuid(&event.shared_id)),

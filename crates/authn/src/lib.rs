@@ -4,6 +4,7 @@
 //! attacker how far it got, and no secret has a `Debug` that shows it.
 
 mod certificate;
+mod dpop;
 mod federated;
 #[cfg(test)]
 mod golden;
@@ -27,6 +28,7 @@ mod totp;
 mod verified;
 
 pub use certificate::{Certificate, CertificateError};
+pub use dpop::{pkce_challenge, sign_dpop, verify_dpop};
 pub use federated::{AmbiguousClaim, Claims, FederatedIdentity};
 pub use instance::{InstanceSecret, InstanceSecretError};
 pub use jose::{JwkError, JwkSet, Jws, JwsAlgorithm, JwsError};
@@ -39,7 +41,9 @@ pub use oidc::{
 pub use outbound::{SIGNING_ALGORITHMS, SigningError, TokenKey};
 pub use password::{PasswordError, hash_password, verify_password};
 pub use qr_code::{QrCodeError, qr_code_png};
-pub use recovery_key::{RECOVERY_PURPOSE, RecoveryKey, RecoveryKeyError, recovery_public_key};
+pub use recovery_key::{
+    RECOVERY_PURPOSE, ROOT_RECOVERY_PURPOSE, RecoveryKey, RecoveryKeyError, recovery_public_key,
+};
 pub use saml::{
     SamlError, SamlExpected, SamlIdentity, SamlKey, SamlMetadata, saml_recipients, verify_saml,
 };

@@ -105,6 +105,10 @@ pub struct Discovery {
     pub issuer: String,
     /// Where its keys are.
     pub jwks_uri: String,
+    /// The page at which people sign in.
+    pub authorization_endpoint: Option<String>,
+    /// The URL that redeems authorization codes.
+    pub token_endpoint: Option<String>,
 }
 
 impl Discovery {
@@ -136,6 +140,11 @@ impl IdentityToken {
     /// Whose token it claims to be: a URL.
     pub fn issuer(&self) -> &str {
         &self.issuer
+    }
+
+    /// The nonce of the request that the token answers.
+    pub fn nonce(&self) -> Option<&str> {
+        self.claims.get("nonce")?.as_str()
     }
 
     /// A text in a claim that has members.

@@ -8,6 +8,9 @@ use crate::node_key::{PUBLIC_KEY_BYTES, SIGNATURE_BYTES, statement};
 
 /// What the key signs orders for: see `RecoveryOrder` of the protocol.
 pub const RECOVERY_PURPOSE: &str = "recovery";
+/// The purpose of an order to recover a root user. It signs four texts: the console's host name, the
+/// account, the time in milliseconds since the Unix epoch, and the SHA-256 of its code in hexadecimal.
+pub const ROOT_RECOVERY_PURPOSE: &str = "root recovery";
 
 /// What stands before the key in the public half's DER: a sequence, Ed25519's object identifier (1.3.101.112), and a string of 33 bytes.
 const PUBLIC_HEAD: [u8; 12] = *b"\x30\x2a\x30\x05\x06\x03\x2b\x65\x70\x03\x21\x00";

@@ -63,6 +63,16 @@ operations! {
     plain "tidegate.audit.v1.AuditService" audit ListSinks ListSinksRequest ListSinksResponse;
     change "tidegate.audit.v1.AuditService" audit CreateSink CreateSinkRequest CreateSinkResponse;
     change "tidegate.audit.v1.AuditService" audit DeleteSink DeleteSinkRequest DeleteSinkResponse;
+    read "tidegate.iam.v1.SignInService" iam GetSignInProfile GetSignInProfileRequest GetSignInProfileResponse;
+    read "tidegate.iam.v1.SignInService" iam ListSessions ListSessionsRequest ListSessionsResponse;
+    change "tidegate.iam.v1.SignInService" iam RevokeSessions RevokeSessionsRequest RevokeSessionsResponse;
+    change "tidegate.iam.v1.SignInService" iam UnlockUser UnlockUserRequest UnlockUserResponse;
+    change "tidegate.iam.v1.SignInService" iam SetRootPassword SetRootPasswordRequest SetRootPasswordResponse;
+    change "tidegate.iam.v1.SignInService" iam CancelRootRecovery CancelRootRecoveryRequest CancelRootRecoveryResponse;
+    read "tidegate.iam.v1.SignInService" iam GetSignInSettings GetSignInSettingsRequest GetSignInSettingsResponse;
+    change "tidegate.iam.v1.SignInService" iam SetSignInRules SetSignInRulesRequest SetSignInRulesResponse;
+    change "tidegate.iam.v1.SignInService" iam PutSignInProvider PutSignInProviderRequest PutSignInProviderResponse;
+    change "tidegate.iam.v1.SignInService" iam DeleteSignInProvider DeleteSignInProviderRequest DeleteSignInProviderResponse;
     change "tidegate.iam.v1.AccountService" iam CreateAccount CreateAccountRequest CreateAccountResponse;
     change "tidegate.iam.v1.AccountService" iam DeleteAccount DeleteAccountRequest DeleteAccountResponse;
     read "tidegate.iam.v1.AccountService" iam ListQuotas ListQuotasRequest ListQuotasResponse;

@@ -7,12 +7,14 @@ mod erase;
 mod federation;
 mod held;
 mod mfa;
+mod people;
 mod policies;
 mod region;
 mod relocation;
 mod resources;
 mod service_linked;
 mod session;
+mod sign_in;
 mod tags;
 mod trusted;
 
@@ -166,6 +168,7 @@ pub fn check_command(
     match command {
         Command::UseMfaCode(c) => mfa::check_own(account, c, caller, resolved),
         Command::ChangePassword(c) => mfa::check_own_password(c, resolved),
+        Command::ChangeSignIn(c) => people::check_root_itself(c, caller),
         _ => Ok(()),
     }
 }
@@ -181,7 +184,8 @@ fn check_caller(
     let Some(caller) = &envelope.caller else {
         return Err(Rejection::new(RejectionKind::AccessDenied, "The request names no caller."));
     };
-    if caller.kind == caller_kind::SYSTEM {
+    let is_door = caller.kind == caller_kind::SIGN_IN_DOOR && matches!(command, Command::SignIn(_));
+    if caller.kind == caller_kind::SYSTEM || is_door {
         return Ok(());
     }
     // Another account's operator: no group knows both, so the leader that proposed this has authorized it.
@@ -204,7 +208,8 @@ fn check_caller(
         region::check_lift(lift, caller, &resolved)?;
     }
     check_command(account, caller, &resolved, command)?;
-    if matches!(command, Command::UseMfaCode(_)) {
+    people::check_fresh(account, caller, command, time)?;
+    if matches!(command, Command::UseMfaCode(_)) || people::ends_own_sessions(command) {
         return Ok(());
     }
     // Each need adds its own keys to them: shared, they are not copied for it.
@@ -371,6 +376,7 @@ impl GroupState {
         };
         let access_key = envelope.caller.as_ref().map_or("", |c| &c.access_key);
         let reply = step.run(command, access_key)?;
+        step.follow_in_sign_in(command);
         let place = step.account.place();
         Ok((records(origin(self.group), index, place, step.changes.writes), reply))
     }
@@ -469,6 +475,8 @@ impl Step<'_> {
             Command::EraseAccount(c) => Ok(self.erase_account(c)),
             Command::Reseal(c) => self.reseal(c),
             Command::SetQuota(c) => self.set_quota(c),
+            Command::SignIn(c) => self.sign_in(c),
+            Command::ChangeSignIn(c) => self.change_sign_in(c, access_key),
             Command::InitAccount(_)
             | Command::CreateCluster(_)
             | Command::RegisterNode(_)
@@ -541,6 +549,7 @@ impl Command {
                 c.issuer.clear();
             }
             Self::ChangePassword(c) => c.hash.clear(),
+            Self::ChangeSignIn(c) => people::forget_drawn(c),
             Self::ReserveAccount(c) => {
                 if let Some(placement) = c.placement.as_mut() {
                     placement.root_key = None;

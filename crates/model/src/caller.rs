@@ -114,6 +114,10 @@ impl AccountState {
                         "The session has expired.",
                     ));
                 }
+                if self.has_revoked(&caller.lineage, caller.issued, now) {
+                    let message = "The sign-in behind this session has ended, or has not arrived at this node yet.";
+                    return Err(Rejection::new(RejectionKind::InvalidClientTokenId, message));
+                }
                 self.session(caller, now).ok_or_else(|| gone(&caller.access_key))
             }
             _ => Err(gone(&caller.access_key)),

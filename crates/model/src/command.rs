@@ -17,7 +17,7 @@ pub use crate::version::{AnnounceNode, RaiseVersion};
 pub use lifecycle::{Batch, CloseAccount, EraseAccount, ForgetAccount, ReserveAccessKey};
 pub use reply::{OutcomeResult, Reply};
 
-use crate::{federation, membership, mfa, record, recovery, region, resource, secrets};
+use crate::{federation, membership, mfa, record, recovery, region, resource, secrets, sign_in};
 
 macro_rules! commands {
     ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt);* $(;)? })*) => {
@@ -395,7 +395,7 @@ commands! {
         /// The call's event for the audit trail. No state depends on it, so older builds pass over it.
         audit: Bytes = (bytes = "bytes", tag = "7");
         /// What to do.
-        command: Option<Command> = (oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, 140, 141, 150, 180, 181, 182, 183, 200");
+        command: Option<Command> = (oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, 140, 141, 150, 180, 181, 182, 183, 200, 210, 211");
     }
     /// What became of a command.
     Outcome {
@@ -576,4 +576,10 @@ pub enum Command {
     /// See [`recovery::RecoverGroups`].
     #[prost(message, tag = "180")]
     RecoverGroups(recovery::RecoverGroups),
+    /// See [`sign_in::SignIn`].
+    #[prost(message, tag = "210")]
+    SignIn(Box<sign_in::SignIn>),
+    /// See [`sign_in::ChangeSignIn`].
+    #[prost(message, tag = "211")]
+    ChangeSignIn(sign_in::ChangeSignIn),
 }

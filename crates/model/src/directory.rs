@@ -150,6 +150,11 @@ impl DirectoryState {
         self.aliases.get(alias).map(|(account, _)| *account)
     }
 
+    /// The account whose root user has this e-mail address.
+    pub fn email(&self, email: &str) -> Option<u64> {
+        self.emails.get(email.to_ascii_lowercase().as_str()).copied()
+    }
+
     /// Takes a record in: the only way in which the directory changes.
     pub fn absorb(&mut self, record: &Record) -> Result<(), BadRecord> {
         let key = Key::decode(&record.key).ok_or_else(|| BadRecord("an unknown key".to_owned()))?;

@@ -34,6 +34,7 @@ pub mod resource;
 mod resource_tags;
 pub mod secrets;
 pub mod service_linked;
+pub mod sign_in;
 mod state;
 pub mod trusted;
 mod validate;

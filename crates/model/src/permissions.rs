@@ -141,6 +141,8 @@ pub(crate) fn permissions(command: &Command, account: &AccountState) -> Vec<(Str
         | Command::RaiseVersion(_)
         | Command::AnnounceNode(_)
         | Command::Reseal(_)
+        | Command::SignIn(_)
+        | Command::ChangeSignIn(_)
         | Command::ReserveAlias(_)
         | Command::ReleaseAlias(_)
         | Command::ChangeFeatures(_)

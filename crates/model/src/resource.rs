@@ -8,7 +8,7 @@ mod password;
 
 use prost::{Message, Oneof};
 
-use crate::{AccountState, Command, Quota, mfa::MfaDevice, record::Tag};
+use crate::{AccountState, Command, Quota, mfa::MfaDevice, record::Tag, sign_in};
 
 pub use held::{
     AccessReport, AccountProperties, CredentialReport, ReportKind, RoleDeletion, ServerCertificate,
@@ -16,7 +16,7 @@ pub use held::{
 };
 pub(crate) use instance::entity_of_instance;
 pub use instance::{EC2, role_of_instance, trusts_service};
-pub use password::violation as password_violation;
+pub use password::PasswordState;
 
 /// The kinds of resources. The numbers are stored and never change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -57,6 +57,16 @@ pub enum ResourceKind {
     MfaDevice = 40,
     /// A place that gets the account's audit records.
     AuditSink = 70,
+    /// See [`sign_in::Person`].
+    Person = 80,
+    /// See [`sign_in::Session`].
+    SignInSession = 81,
+    /// See [`sign_in::Rules`].
+    SignInRules = 82,
+    /// See [`sign_in::Provider`].
+    SignInProvider = 83,
+    /// See [`sign_in::UsedAssertion`].
+    UsedAssertion = 84,
 }
 
 /// What AWS says of a kind: its name in errors, the word in ARNs, quota and its name.
@@ -87,6 +97,11 @@ impl ResourceKind {
         Self::Instance,
         Self::MfaDevice,
         Self::AuditSink,
+        Self::Person,
+        Self::SignInSession,
+        Self::SignInRules,
+        Self::SignInProvider,
+        Self::UsedAssertion,
     ];
 
     /// The kind with this number.
@@ -136,6 +151,10 @@ impl ResourceKind {
             Self::TokenPreferences => {
                 row("Token Preferences", "", ("TokenPreferencesPerAccount", 1))
             }
+            Self::Person | Self::SignInRules => row("Sign-in", "", ("", usize::MAX)),
+            Self::SignInSession => row("Session", "", ("SignInSessionsPerAccount", 10_000)),
+            Self::SignInProvider => row("Provider", "", ("SignInProvidersPerAccount", 20)),
+            Self::UsedAssertion => row("Assertion", "", ("AssertionsPerAccount", 10_000)),
             Self::AuditSink => row("Sink", "", ("SinksPerAccount", 5)),
             Self::Instance => row("Instance", "instance", ("InstancesPerAccount", 10_000)),
             Self::MfaDevice => {
@@ -165,6 +184,11 @@ impl ResourceKind {
             | Self::AccountProperties
             | Self::TokenPreferences
             | Self::AuditSink
+            | Self::Person
+            | Self::SignInSession
+            | Self::SignInRules
+            | Self::SignInProvider
+            | Self::UsedAssertion
             | Self::CredentialReport => "*".to_owned(),
             Self::SigningCertificate | Self::SshPublicKey | Self::ServiceCredential => {
                 held::holder_arn(account, name)
@@ -192,6 +216,7 @@ macro_rules! messages {
         pub struct $name { $($(#[$field_doc])* #[prost $attr] pub $field: $type,)* })*
     };
 }
+pub(crate) use messages;
 
 messages! {
     /// A resource as it is stored.
@@ -207,7 +232,7 @@ messages! {
         /// Its tags.
         tags: Vec<Tag> = (message, repeated, tag = "5");
         /// What it is.
-        body: Option<Body> = (oneof = "Body", tags = "16, 17, 18, 19, 20, 21, 40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 120");
+        body: Option<Body> = (oneof = "Body", tags = "16, 17, 18, 19, 20, 21, 40, 50, 51, 52, 53, 54, 55, 56, 57, 58, 70, 80, 81, 82, 83, 84, 120");
         /// Of what gives credentials: by whom the present secret came to be, as [`crate::record::AccessKey::makers`].
         makers: Vec<String> = (string, repeated, tag = "190");
     }
@@ -376,6 +401,21 @@ pub enum Body {
     /// See [`AuditSink`].
     #[prost(message, tag = "70")]
     AuditSink(AuditSink),
+    /// See [`sign_in::Person`].
+    #[prost(message, tag = "80")]
+    Person(Box<sign_in::Person>),
+    /// See [`sign_in::Session`].
+    #[prost(message, tag = "81")]
+    SignInSession(Box<sign_in::Session>),
+    /// See [`sign_in::Rules`].
+    #[prost(message, tag = "82")]
+    SignInRules(sign_in::Rules),
+    /// See [`sign_in::Provider`].
+    #[prost(message, tag = "83")]
+    SignInProvider(Box<sign_in::Provider>),
+    /// See [`sign_in::UsedAssertion`].
+    #[prost(message, tag = "84")]
+    UsedAssertion(sign_in::UsedAssertion),
 }
 
 impl Body {
@@ -411,6 +451,11 @@ impl Body {
             Self::CredentialReport(_) => ResourceKind::CredentialReport,
             Self::Instance(_) => ResourceKind::Instance,
             Self::AuditSink(_) => ResourceKind::AuditSink,
+            Self::Person(_) => ResourceKind::Person,
+            Self::SignInSession(_) => ResourceKind::SignInSession,
+            Self::SignInRules(_) => ResourceKind::SignInRules,
+            Self::SignInProvider(_) => ResourceKind::SignInProvider,
+            Self::UsedAssertion(_) => ResourceKind::UsedAssertion,
             Self::MfaDevice(_) => ResourceKind::MfaDevice,
         }
     }

@@ -26,6 +26,8 @@ pub mod secret_kind {
     pub const OUTBOUND_KEY: u32 = 3;
     /// The settings of a sink.
     pub const AUDIT_SINK: u32 = 4;
+    /// The client secret of a provider that people sign in with.
+    pub const SIGN_IN_PROVIDER: u32 = 5;
 }
 
 /// A sealed secret as a state has it.
@@ -101,7 +103,17 @@ impl AccountState {
                 sealed: &sink.sealed,
             })
         });
-        keys.chain(devices).chain(outbound).chain(sinks).filter(|secret| !secret.sealed.is_empty())
+        let providers = self.sign_in_providers().map(|(resource, provider)| SealedSecret {
+            kind: secret_kind::SIGN_IN_PROVIDER,
+            id: &resource.name,
+            owner: resource.id.clone(),
+            sealed: &provider.sealed_secret,
+        });
+        keys.chain(devices)
+            .chain(outbound)
+            .chain(sinks)
+            .chain(providers)
+            .filter(|secret| !secret.sealed.is_empty())
     }
 }
 
@@ -117,6 +129,9 @@ impl Step<'_> {
                 secret_kind::ACCESS_KEY => self.reseal_access_key(secret),
                 secret_kind::MFA_DEVICE => self.reseal_resource(ResourceKind::MfaDevice, secret),
                 secret_kind::AUDIT_SINK => self.reseal_resource(ResourceKind::AuditSink, secret),
+                secret_kind::SIGN_IN_PROVIDER => {
+                    self.reseal_resource(ResourceKind::SignInProvider, secret);
+                }
                 secret_kind::OUTBOUND_KEY => {
                     let mut keys = outbound.keys.iter_mut();
                     let found = keys.find(|k| k.id == secret.id && k.sealed == secret.from);
@@ -151,6 +166,7 @@ impl Step<'_> {
         let sealed = match &mut resource.body {
             Some(Body::MfaDevice(device)) => &mut device.sealed_seed,
             Some(Body::AuditSink(sink)) => &mut sink.sealed,
+            Some(Body::SignInProvider(provider)) => &mut provider.sealed_secret,
             _ => return,
         };
         if *sealed == secret.from {

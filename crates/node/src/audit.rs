@@ -10,6 +10,7 @@ pub(crate) mod facts;
 pub(crate) mod pending;
 pub(crate) mod pull;
 pub(crate) mod reading;
+pub(crate) mod sign_in;
 pub(crate) mod sinks;
 pub(crate) mod writer;
 
@@ -189,7 +190,7 @@ pub(crate) fn days_ago(core: &Core, days: u32) -> u64 {
     now(core).saturating_sub(u64::from(days) * DAY_MILLIS)
 }
 
-fn operator(core: &Core) -> u64 {
+pub(crate) fn operator(core: &Core) -> u64 {
     core.views.load().directory.cluster().map_or(0, |cluster| cluster.operator)
 }
 
@@ -240,6 +241,6 @@ fn raise(core: &Core, alarm: Alarm) {
 }
 
 /// Raises an alarm that no call has caused.
-fn report(core: &Core, rule: Rule, account: u64, message: String) {
+pub(crate) fn report(core: &Core, rule: Rule, account: u64, message: String) {
     raise(core, Alarm { rule, account, message, cause: String::new() });
 }

@@ -30,6 +30,7 @@ use tonic::transport::server::Connected;
 pub(crate) use self::{
     admit::GLOBAL,
     call::{carried, verified},
+    federation::provider_name,
     handlers::sts::packed_percent,
     headers::SHOWN_CALLER,
 };

@@ -15,7 +15,7 @@ use tokio::sync::Semaphore;
 
 pub(crate) use self::{
     address::is_loopback,
-    fetch::{FetchError, Fetcher},
+    fetch::{FetchError, Fetcher, Post},
 };
 use crate::{config, platform::Platform, shares::Shares};
 
@@ -67,6 +67,8 @@ pub(crate) struct Issuers {
     places: Semaphore,
     waiting: Arc<Shares>,
     asked: Arc<Shares>,
+    /// Requests for people who sign in. Strangers can cause them, so they never delay the keys.
+    sign_ins: (Arc<Shares>, Semaphore),
 }
 
 impl Issuers {
@@ -90,6 +92,7 @@ impl Issuers {
             places,
             waiting: Shares::new(WAITING_OF_ACCOUNT_MAX),
             asked: Shares::new(ASKED_OF_ACCOUNT_MAX),
+            sign_ins: (Shares::new(ASKED_OF_ACCOUNT_MAX), Semaphore::new(4 * ASKED_OF_ACCOUNT_MAX)),
         })
     }
 
@@ -163,6 +166,20 @@ impl Issuers {
             }
         });
         asking.await.unwrap_or(Err(FetchError::Soon))
+    }
+
+    /// Sends one request to a provider for a sign-in.
+    pub(crate) async fn ask(
+        &self,
+        account: u64,
+        url: &str,
+        post: Option<Post>,
+        thumbprints: &[String],
+        development: bool,
+    ) -> Result<Vec<u8>, FetchError> {
+        let (shares, places) = &self.sign_ins;
+        let _place = shares.take(account).zip(places.try_acquire().ok()).ok_or(FetchError::Soon)?;
+        self.fetcher.request(url, post, thumbprints, development).await
     }
 
     fn step(&self, issuer: &Issuer, jws: &Jws) -> KeyStep {

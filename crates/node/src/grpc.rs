@@ -29,7 +29,10 @@ use tidegate_proto::{
     audit::v1::audit_service_server::AuditServiceServer,
     cluster::v1::cluster_service_server::ClusterServiceServer,
     decision::v1::decision_service_server::DecisionServiceServer,
-    iam::v1::{account_service_server::AccountServiceServer, iam_service_server::IamServiceServer},
+    iam::v1::{
+        account_service_server::AccountServiceServer, iam_service_server::IamServiceServer,
+        sign_in_service_server::SignInServiceServer,
+    },
     membership::v1::membership_service_server::MembershipServiceServer,
     peer::v1::peer_service_server::PeerServiceServer,
     propagation::v1::propagation_service_server::PropagationServiceServer,
@@ -123,6 +126,7 @@ fn services(core: &Arc<Core>) -> Routes {
             IamServiceServer::new(iam::IamHandler(Arc::clone(core)))
                 .max_decoding_message_size(limit),
         )
+        .add_service(SignInServiceServer::new(iam::SignInHandler(Arc::clone(core))))
         .add_service(AuditServiceServer::new(audit::AuditHandler(Arc::clone(core))))
         .add_service(StsServiceServer::new(sts::StsHandler(Arc::clone(core))))
         .add_service(

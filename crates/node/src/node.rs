@@ -238,6 +238,7 @@ impl Node {
             return Err(StartError::Version { group, version, max });
         }
         distrust::check(&config, &view).map_err(StartError::Distrust)?;
+        crate::sign_in::check_console_name(&config, &view).map_err(StartError::ConsoleName)?;
         let clock = view.positions.clone();
         let admissions = Admissions::open(&store, &view).await?;
         let marks = Marks::open(&store, platform.as_ref())?;
@@ -467,6 +468,11 @@ impl Node {
     /// See [`Planted`]: the cluster is not in development mode, or refuses a command.
     pub async fn plant(&self, accounts: &[Planted]) -> Result<String, ServiceError> {
         planting::plant(&self.core, accounts).await
+    }
+
+    /// Gives the operator's root user a first password, in development mode. One that it has stays.
+    pub async fn plant_root_password(&self, password: &str) -> Result<(), ServiceError> {
+        planting::root_password(&self.core, password).await
     }
 
     /// Its links, for whoever runs it in development mode.

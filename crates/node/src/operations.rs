@@ -11,8 +11,10 @@ use std::sync::Arc;
 use tidegate_authn::{Mac, payload_hash};
 use tidegate_model::{
     AccountState, Captured, Command, Envelope, REQUEST_ID_BYTES_MAX, check_command,
-    check_documents, check_reserved_tags, check_texts, command::ReplyBox, needs::needs,
-    version::FOUND_ENTITIES,
+    check_documents, check_reserved_tags, check_texts,
+    command::ReplyBox,
+    needs::needs,
+    version::{FOUND_ENTITIES, SIGN_IN},
 };
 use tidegate_policy::{AccountId, PrincipalKind};
 use tidegate_replica::{Clock, GroupId};
@@ -176,6 +178,12 @@ fn authorized(
     let mut caller = still(core, view, caller)?;
     let state = Arc::clone(&caller.state);
     check_command(&state, &caller.reference, &caller.resolved, command)?;
+    // Voters of older builds can't read the command, and would say only that it is empty.
+    if matches!(command, Command::ChangeSignIn(_))
+        && upgrade::version_of(view, caller.group) < SIGN_IN
+    {
+        return Err(invalid("Upgrade all voters to let people sign in."));
+    }
     let needs = needs(command, &state);
     check_needs(&caller, &needs)?;
     check_reserved_tags(command)?;

@@ -7,12 +7,14 @@ use tidegate_model::{
         ActivateAccount, Batch, CreateAccessKey, InitAccount, ReserveAccessKey, ReserveAccount,
     },
     record::AccountPlacement,
+    sign_in::{ChangeSignIn, SignInChange},
+    version::SIGN_IN,
 };
 use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, GroupId};
 use tidegate_service::{Reason, ServiceError};
 
-use crate::{core::Core, founding::system};
+use crate::{core::Core, founding::system, sign_in::passwords, upgrade};
 
 /// Commands of one log entry: with documents of the largest size they stay below what an entry may hold.
 const COMMANDS_MAX: usize = 32;
@@ -142,4 +144,26 @@ pub(crate) async fn plant(core: &Core, planted: &[Planted]) -> Result<String, Se
         positions.join(&propose(core, GroupId::DIRECTORY, 0, &commands).await?);
     }
     core.token(&view, positions)
+}
+
+/// Gives the operator's root user a first password, in development mode. One that it has stays.
+pub(crate) async fn root_password(core: &Core, password: &str) -> Result<(), ServiceError> {
+    let view = core.views.load();
+    let operator = view
+        .directory
+        .cluster()
+        .filter(|cluster| cluster.development)
+        .and_then(|cluster| AccountId::from_u64(cluster.operator).ok());
+    let Some(operator) = operator else { return Ok(()) };
+    let (state, group) = (view.account(operator)?, view.group_of(operator)?);
+    if state.password("").is_some() || upgrade::version_of(&view, group) < SIGN_IN {
+        return Ok(());
+    }
+    let change =
+        Some(SignInChange::SetRootPassword(passwords::hash(core, state, "", password, 0).await?));
+    let command = envelope(
+        operator.as_u64(),
+        Command::ChangeSignIn(ChangeSignIn { user: String::new(), change }),
+    );
+    propose(core, group, operator.as_u64(), &[command]).await.map(drop)
 }

@@ -102,6 +102,8 @@ pub(crate) struct Heavy {
     pub(crate) backups: Turns,
     /// Hashes of passwords, which take memory, too.
     pub(crate) hashes: Turns,
+    /// The same for people who sign in.
+    pub(crate) sign_ins: crate::sign_in::Queue,
     /// What strangers bring to be read.
     pub(crate) strangers: Readers,
 }

@@ -28,6 +28,8 @@ const LEAKED_TOO: &str = concat!(
     r#""tidegate:Quarantine","tidegate:RecoverCluster","tidegate:RegisterInstance","#,
     r#""tidegate:RegisterNode","tidegate:RemoveNode","tidegate:RetireNode","#,
     r#""tidegate:SetClock","tidegate:SetIssuing","tidegate:SetQuota","#,
+    r#""tidegate:PutSignInProvider","tidegate:DeleteSignInProvider","#,
+    r#""tidegate:RevokeSessions","tidegate:UnlockUser","#,
     r#""tidegate:TransferLeader","tidegate:VoidSessions""#,
     r#"]},"#,
 );

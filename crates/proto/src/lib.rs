@@ -46,3 +46,11 @@ areas! {
     /// What nodes say to each other.
     peer = "tidegate.peer.v1";
 }
+
+impl core::fmt::Debug for iam::v1::CreatedAccessKey {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("CreatedAccessKey")
+            .field("access_key", &self.access_key)
+            .finish_non_exhaustive()
+    }
+}

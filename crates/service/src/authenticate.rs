@@ -86,7 +86,7 @@ pub(crate) fn counts_everywhere(view: &View, node: u64, session: &Session) -> bo
 
 /// Refuses a session that none of the cluster's nodes issued: to seal its token takes the key of the cluster, which all nodes have; to
 /// sign it takes the key of one node, which the directory names.
-fn check_issuer(
+pub(crate) fn check_issuer(
     view: &View,
     me: Option<u64>,
     cache: &SigningKeyCache,

@@ -15,6 +15,7 @@ mod judge;
 mod remaining;
 mod session_rules;
 mod shown;
+pub mod sign_in;
 mod standing;
 mod sts;
 mod token;

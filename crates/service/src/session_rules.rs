@@ -1,6 +1,6 @@
 //! Which operations a session may call at all, whatever its policies say (AWS, "Comparing the AWS STS API operations").
 
-use tidegate_model::{CallerRef, command::caller_kind};
+use tidegate_model::{CallerRef, command::caller_kind, sign_in::session_in};
 
 use crate::{Reason, ServiceError};
 
@@ -14,12 +14,15 @@ pub fn check_session(
     service: &str,
     operation: &str,
 ) -> Result<(), ServiceError> {
-    let iam = match caller.kind {
+    // A person who has signed in calls as much as a role does.
+    let kind =
+        if session_in(&caller.lineage).is_some() { caller_kind::SESSION } else { caller.kind };
+    let iam = match kind {
         caller_kind::FEDERATED_SESSION => false,
         caller_kind::USER_SESSION => caller.mfa_at.is_some(),
         _ => true,
     };
-    let sts = match caller.kind {
+    let sts = match kind {
         caller_kind::FEDERATED_SESSION => operation == "GetCallerIdentity",
         caller_kind::USER_SESSION => matches!(operation, "GetCallerIdentity" | "AssumeRole"),
         caller_kind::SESSION => !LONG_TERM.contains(&operation),

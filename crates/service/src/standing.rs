@@ -8,6 +8,7 @@ use tidegate_model::{
     AccountState, CallerRef, Resolved,
     command::caller_kind,
     region::{Quarantine, Subject, is_void, quarantined},
+    sign_in::session_in,
 };
 use tidegate_policy::{
     AccountId, CompiledPolicy, PolicyDocument, PolicyKind, PolicySource, UnixMillis,
@@ -117,6 +118,15 @@ pub fn check_standing(
     if account.is_predecessors(reference) {
         let message = "the session is older than the account";
         return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
+    }
+    for (number, lineage) in abroad(&reference.lineage) {
+        let home = AccountId::from_u64(number).ok().and_then(|account| view.account(account).ok());
+        if home.map_or(session_in(&lineage).is_some(), |home| {
+            home.has_revoked(&lineage, reference.issued, now.0)
+        }) {
+            let message = "the sign-in behind this session has ended";
+            return Err(ServiceError::new(Reason::InvalidClientTokenId, message));
+        }
     }
     let session = reference.kind == caller_kind::SESSION;
     if session

@@ -75,7 +75,7 @@ impl Before {
 }
 
 /// Tries until it succeeds, or gives the last failure.
-async fn soon<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
+pub(crate) async fn soon<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Result<T, Failure> {
     let end = elapsed() + SETTLES_WITHIN;
     loop {
         match attempt().await {

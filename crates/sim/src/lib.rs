@@ -17,6 +17,7 @@
 //! For the whole nodes the process must be one whose clock and random source are simulated as well: that is what the program `tidegate-sim` is.
 
 pub mod counts;
+mod guessing;
 mod hostile;
 mod loss;
 pub mod office;

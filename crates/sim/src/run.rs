@@ -8,6 +8,7 @@ use turmoil::Sim;
 
 use crate::{
     counts::{self, Counts},
+    guessing,
     history::{self, What},
     hostile, loss,
     office::{self, SharedOffice},
@@ -96,6 +97,7 @@ pub fn run(settings: &Settings, files: &Files) -> Result<Outcome, Failure> {
     let mut cluster = Cluster::start(&mut sim, files, seed, bug, Arc::clone(&office));
     match settings.scenario.story {
         Some(Story::MostStoresLost) => return loss::run(&mut sim, &mut cluster, seed),
+        Some(Story::PasswordGuessing) => return guessing::run(&mut sim, &mut cluster, seed),
         Some(Story::HostilePeer) => return hostile::run(&mut sim, &mut cluster, seed),
         None => {}
     }

@@ -24,6 +24,8 @@ pub enum Story {
     MostStoresLost,
     /// An adversary has taken a node, and sends whatever the peer door lets it.
     HostilePeer,
+    /// Browsers guess a password at all nodes, while nodes lose power and are cut off.
+    PasswordGuessing,
 }
 
 /// A scenario.

@@ -93,3 +93,16 @@ fn a_disk_that_lies_about_its_syncs_is_found_out() {
     }
     panic!("six seeds did not find that nothing is synced: the checks do not bite");
 }
+
+#[test]
+fn no_fault_gives_a_guesser_more_tries() {
+    let [output] = side_by_side([&[
+        "--shrink",
+        "0",
+        "--scenario",
+        "scenarios/password-guessing.toml",
+        "--seeds",
+        "0..2",
+    ]]);
+    assert!(output.status.success(), "{}", text(&output));
+}

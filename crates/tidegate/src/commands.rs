@@ -13,6 +13,7 @@ mod document;
 mod health;
 mod join;
 mod links;
+mod login;
 mod metadata;
 mod node;
 mod output;
@@ -108,6 +109,10 @@ enum Command {
     /// The audit trail: who did what, and the proof that nobody changed it.
     #[command(subcommand)]
     Audit(audit::Command),
+    /// Signs in with a browser, and writes a profile that needs no access key: login.toml beside the present one, or --save-profile.
+    Login(login::Args),
+    /// Orders a new password for a root user who has lost everything. It takes the recovery key and 24 hours.
+    RecoverRoot(login::RecoverArgs),
     /// Backups of a running cluster.
     #[command(subcommand)]
     Backup(backup::Command),
@@ -206,6 +211,8 @@ async fn dispatch(matches: &clap::ArgMatches, globals: &Globals) -> Result<ExitC
         Command::Check(args) => check::run(args, globals).await,
         Command::Doctor(args) => doctor::run(args, globals).await,
         Command::Audit(command) => audit::run(command, globals).await,
+        Command::Login(args) => login::run(args, globals).await,
+        Command::RecoverRoot(args) => login::recover_root(args, globals).await,
         Command::Backup(command) => backup::run(command, globals).await,
         Command::Restore(args) => backup::restore(args, globals).await,
         Command::Metadata(command) => metadata::run(command, globals).await,

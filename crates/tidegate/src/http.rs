@@ -27,6 +27,7 @@ const ACCEPT_AGAIN: Duration = Duration::from_millis(50);
 pub(crate) struct Asked {
     pub(crate) method: String,
     pub(crate) path: String,
+    pub(crate) query: String,
     headers: HeaderMap,
     pub(crate) body: bytes::Bytes,
 }
@@ -42,7 +43,13 @@ impl Asked {
         let own = (!named).then_some(("host", "127.0.0.1:1338"));
         let headers = own.iter().chain(headers).map(header).collect();
         let body = bytes::Bytes::new();
-        Self { method: method.to_owned(), path: path.to_owned(), headers, body }
+        Self {
+            method: method.to_owned(),
+            path: path.to_owned(),
+            query: String::new(),
+            headers,
+            body,
+        }
     }
 
     /// The value of a header that is text.
@@ -97,7 +104,8 @@ async fn read(request: Request<Incoming>) -> Result<Asked, Answer> {
         Ok(Err(_)) | Err(_) => return Err(Answer::text(400, "the body did not arrive whole")),
     };
     let (method, path) = (parts.method.to_string(), parts.uri.path().to_owned());
-    Ok(Asked { method, path, headers: parts.headers, body })
+    let query = parts.uri.query().unwrap_or_default().to_owned();
+    Ok(Asked { method, path, query, headers: parts.headers, body })
 }
 
 /// Lets packets of a connection pass so many routers.

@@ -6,6 +6,7 @@ mod check;
 mod commands;
 mod dev;
 mod http;
+mod login;
 mod metadata;
 mod profile;
 

@@ -24,6 +24,9 @@ pub(crate) enum ProfileError {
     /// No node of that region or name.
     #[error("the profile has no node or region `{wanted}`; it has {known}")]
     NoSuchNode { wanted: String, known: String },
+    /// It has no credentials that work.
+    #[error("the profile is not signed in: run `tidegate login`")]
+    Login(#[source] crate::commands::Failure),
     /// The connection.
     #[error(transparent)]
     Client(#[from] ClientError),
@@ -72,10 +75,18 @@ pub(crate) async fn connect(profile: &Profile, wanted: &str) -> Result<Client, P
         endpoints(profile, wanted)?.into_iter().map(|e| e.address.clone()).collect();
     let ca = fs::read_to_string(&profile.ca)
         .map_err(|source| ProfileError::Read { path: profile.ca.clone(), source })?;
-    let credentials = Credentials {
-        access_key_id: profile.access_key_id.clone(),
-        secret_access_key: profile.secret_access_key.clone(),
-        session_token: profile.session_token.clone(),
+    let credentials = match &profile.login {
+        Some(tokens) => {
+            Box::pin(crate::login::credentials(tokens)).await.map_err(ProfileError::Login)?
+        }
+        None if profile.access_key_id.is_empty() => {
+            return Err(ProfileError::Login("it has no access_key_id either".into()));
+        }
+        None => Credentials {
+            access_key_id: profile.access_key_id.clone(),
+            secret_access_key: profile.secret_access_key.clone(),
+            session_token: profile.session_token.clone(),
+        },
     };
     Ok(Client::connect(&addresses, &ca, credentials).await?)
 }

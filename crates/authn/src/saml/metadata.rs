@@ -71,6 +71,8 @@ pub struct SamlMetadata {
     pub valid_until: Option<UnixMillis>,
     /// The keys that it signs with.
     pub keys: Vec<SamlKey>,
+    /// The page that takes an `AuthnRequest` by redirect.
+    pub sign_in_url: Option<String>,
 }
 
 impl SamlMetadata {
@@ -107,6 +109,11 @@ impl SamlMetadata {
             })
             .take(KEYS_MAX)
             .collect();
-        Ok(Self { entity_id, valid_until, keys })
+        let sign_in_url = root
+            .descendants()
+            .filter(|n| xml::is(*n, METADATA, "SingleSignOnService"))
+            .find(|n| xml::attribute(*n, "Binding").is_some_and(|b| b.ends_with(":HTTP-Redirect")))
+            .and_then(|n| xml::attribute(n, "Location").map(str::to_owned));
+        Ok(Self { entity_id, valid_until, keys, sign_in_url })
     }
 }

@@ -94,6 +94,10 @@ pub struct SamlIdentity {
     pub session_seconds: Option<u32>,
     /// When the session must end, whatever was asked for.
     pub session_until: Option<UnixMillis>,
+    /// The id of the assertion.
+    pub assertion_id: String,
+    /// The id of the request that the signed assertion answers; `None`: nobody asked.
+    pub in_response_to: Option<String>,
 }
 
 impl SamlIdentity {
@@ -133,7 +137,9 @@ pub fn verify_saml(
     let assertion = signed_assertion(&document, metadata)?;
     let mut found = SamlIdentity::default();
     check_times(assertion, document.root_element(), now)?;
-    let recipient = check_for_whom(assertion, document.root_element(), expected, now)?;
+    let (recipient, request) = check_for_whom(assertion, document.root_element(), expected, now)?;
+    found.in_response_to = request.filter(|id| !id.is_empty()).map(str::to_owned);
+    xml::attribute(assertion, "ID").unwrap_or_default().clone_into(&mut found.assertion_id);
     read_subject(assertion, metadata, expected, recipient, &mut found)?;
     read_attributes(assertion, &mut found)?;
     for statement in xml::children(assertion, ASSERTION, "AuthnStatement") {
@@ -231,13 +237,14 @@ fn check_times(
     Ok(())
 }
 
-/// Checks that the assertion is a bearer assertion for this cluster. Returns its recipient.
+/// Checks that the assertion is a bearer assertion for this cluster. Returns its recipient and
+/// the request that it answers.
 fn check_for_whom<'a>(
     assertion: Node<'a, 'a>,
     response: Node<'_, '_>,
     expected: &SamlExpected<'_>,
     now: UnixMillis,
-) -> Result<&'a str, SamlError> {
+) -> Result<(&'a str, Option<&'a str>), SamlError> {
     let ours = |text: &str| expected.recipients.iter().any(|r| is_meant(r, text));
     if xml::attribute(response, "Destination").is_some_and(|d| !d.is_empty() && !ours(d)) {
         return Err(SamlError::Recipient);
@@ -264,7 +271,9 @@ fn check_for_whom<'a>(
             continue;
         };
         match time(data, "NotOnOrAfter")? {
-            Some(until) if until > now.0 => return Ok(recipient),
+            Some(until) if until > now.0 => {
+                return Ok((recipient, xml::attribute(data, "InResponseTo")));
+            }
             Some(_) => verdict = SamlError::Expired,
             None => {}
         }

@@ -127,7 +127,7 @@ impl Step<'_> {
             let message = "MFA Device is already in use.";
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
         }
-        if self.account.mfa_devices_of(&user).count() >= MFA_DEVICES_PER_USER_MAX {
+        if self.account.factors(&user) >= MFA_DEVICES_PER_USER_MAX {
             return Err(Rejection::limit("MFADevicesPerUser", MFA_DEVICES_PER_USER_MAX));
         }
         device.drift = 0;

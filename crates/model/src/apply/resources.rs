@@ -290,7 +290,7 @@ impl Step<'_> {
     }
 
     /// Refuses the name of a device that can't be made. From [`PATHS_OF_DEVICES`] on the name begins with the path.
-    fn check_device(&self, name: &str) -> Result<(), Rejection> {
+    pub(super) fn check_device(&self, name: &str) -> Result<(), Rejection> {
         if hardware_serial(name).is_some() {
             if self.version < HARDWARE_TOKENS {
                 return Err(Rejection::invalid("Upgrade all voters to import hardware tokens."));

@@ -6,6 +6,7 @@ use crate::{
     Command, Resolved,
     command::{CallerRef, caller_kind},
     rejection::{Rejection, RejectionKind},
+    sign_in::session_in,
 };
 
 /// Refuses commands of IAM from sessions that may not call it: those of federated users, and those that act as a user who gave no code of an
@@ -17,7 +18,9 @@ pub(super) fn check_command(caller: &CallerRef, command: &Command) -> Result<(),
     );
     let may = match caller.kind {
         caller_kind::FEDERATED_SESSION => false,
-        caller_kind::USER_SESSION => caller.mfa_at.is_some(),
+        caller_kind::USER_SESSION => {
+            caller.mfa_at.is_some() || session_in(&caller.lineage).is_some()
+        }
         _ => true,
     };
     if may || !of_iam {

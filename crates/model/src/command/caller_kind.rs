@@ -10,6 +10,8 @@ pub const SESSION: u32 = 3;
 pub const SYSTEM: u32 = 4;
 /// A member, about nodes: it has no rights in any account.
 pub const NODE: u32 = 5;
+/// A voter's sign-in door. It brings [`crate::sign_in::SignIn`] and nothing else.
+pub const SIGN_IN_DOOR: u32 = 6;
 /// A session that acts as the user, or root user, who asked for it.
 pub const USER_SESSION: u32 = 40;
 /// A session of somebody whom a user, or root user, vouches for.

@@ -15,6 +15,7 @@ use crate::{
         Resource, UpdateGroup, action_of, role_of_instance,
     },
     service_linked,
+    sign_in::{ChangeSignIn, SignInChange},
 };
 
 /// The key with the policy that is attached or detached.
@@ -150,8 +151,10 @@ pub(super) fn needs(command: &Command, account: &AccountState) -> Vec<Need> {
         Command::ChangePassword(c) => vec![iam("ChangePassword", Subject::user(account, &c.user))],
         Command::LiftQuarantine(c) => c.quarantines.iter().map(lift).collect(),
         Command::SetQuota(_) => vec![set_quota(account)],
+        Command::ChangeSignIn(c) => sign_in(account, c),
         // The cluster alone brings these, and `UseMfaCode` is for whoever has the device.
         Command::UseMfaCode(_)
+        | Command::SignIn(_)
         | Command::ImportRegion(_)
         | Command::InitAccount(_)
         | Command::CreateCluster(_)
@@ -179,6 +182,35 @@ pub(super) fn needs(command: &Command, account: &AccountState) -> Vec<Need> {
         | Command::Batch(_)
         | Command::SetClock(_) => Vec::new(),
     }
+}
+
+fn sign_in(account: &AccountState, c: &ChangeSignIn) -> Vec<Need> {
+    let Some(change) = &c.change else { return Vec::new() };
+    let user = Subject::user(account, &c.user);
+    let (action, subject) = match change {
+        SignInChange::AddDevice(new) => {
+            let device = Resource { name: new.name.clone(), ..Resource::default() };
+            let device = Subject::new_resource(account, ResourceKind::MfaDevice, &device);
+            return vec![iam("CreateVirtualMFADevice", device), iam("EnableMFADevice", user)];
+        }
+        SignInChange::AddPasskey(_) | SignInChange::SetRecoveryCodes(_) => {
+            ("iam:EnableMFADevice", user)
+        }
+        SignInChange::RemovePasskey(_) => ("iam:DeactivateMFADevice", user),
+        SignInChange::SetRootPassword(_) | SignInChange::CancelRecovery(_) => {
+            ("iam:UpdateLoginProfile", Subject::root(account))
+        }
+        SignInChange::Unlock(_) => ("tidegate:UnlockUser", user),
+        SignInChange::Revoke(which) if which.is_own => return Vec::new(),
+        SignInChange::Revoke(which) if which.role.is_empty() => ("tidegate:RevokeSessions", user),
+        SignInChange::Revoke(which) => {
+            ("tidegate:RevokeSessions", Subject::role(account, &which.role))
+        }
+        SignInChange::SetPci(_) => ("iam:UpdateAccountPasswordPolicy", Subject::everything()),
+        SignInChange::PutProvider(_) => ("tidegate:PutSignInProvider", Subject::everything()),
+        SignInChange::DeleteProvider(_) => ("tidegate:DeleteSignInProvider", Subject::everything()),
+    };
+    vec![Need::new(action, subject)]
 }
 
 fn set_quota(account: &AccountState) -> Need {

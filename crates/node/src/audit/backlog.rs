@@ -59,6 +59,8 @@ pub(super) struct Backlog {
     accounts: Budget,
     principals: Budget,
     decisions: Budget,
+    /// Tries to sign in: those that a lockout counts by account, all others under 0.
+    tries: Budget,
     /// Calls that were throttled since the last alarm, by account.
     pub(super) throttled: BTreeMap<u64, u64>,
     /// True while the disk has only its reserve left.
@@ -82,6 +84,7 @@ impl Backlog {
             // One caller can't use up its account.
             principals: Budget::new(daily_bytes_max / 2),
             decisions: Budget::new(daily_bytes_max),
+            tries: Budget::new(daily_bytes_max.div_ceil(64)),
         }
     }
 
@@ -100,6 +103,20 @@ impl Backlog {
     /// Forgets the callers whose buckets are full.
     pub(super) fn sweep(&mut self, now: u64) {
         self.principals.full_at.retain(|_, at| *at / 1_000 > now);
+    }
+
+    /// Adds the event of a try to sign in. Gives false if it has no room.
+    pub(super) fn push_try(&mut self, event: Event, is_counted: bool) -> bool {
+        let (owner, bytes) = (if is_counted { event.account } else { 0 }, event.encoded_len());
+        let has_room = self.bytes < CROWDED_BYTES / 2
+            && !self.is_low
+            && self.tries.has_room(owner, event.time);
+        if has_room {
+            self.tries.spend(owner, bytes, event.time);
+            self.bytes += bytes + size_of::<Event>();
+            self.events.push(event);
+        }
+        has_room
     }
 
     /// Adds an event. A vital one is that of a change, of credentials or of an alarm.

@@ -172,7 +172,12 @@ pub(crate) fn entry(core: &Core, envelope: &Envelope) -> Result<Bytes, ServiceEr
     // A recovery must go through. The others are steps around the call's own change.
     if matches!(
         envelope.command,
-        Some(Command::RecoverGroups(_) | Command::ReserveAlias(_) | Command::ReleaseAlias(_))
+        Some(
+            Command::RecoverGroups(_)
+                | Command::ReserveAlias(_)
+                | Command::ReleaseAlias(_)
+                | Command::SignIn(_)
+        )
     ) {
         return Ok(bytes);
     }
@@ -326,6 +331,11 @@ impl<'c> Call<'c> {
     /// Ends a try that a voter has answered, or that is made again.
     pub(crate) fn discard(self) {
         self.draft.lock().is_over = true;
+    }
+
+    /// Gives the event of a call whose caller proved nothing, for the door to complete.
+    pub(super) fn into_event(self) -> Event {
+        core::mem::take(&mut self.draft.lock().event)
     }
 
     /// Notes a refusal that the door itself gives.

@@ -42,6 +42,8 @@ pub(super) fn gives_session(operation: &str) -> bool {
                 | "GetWebIdentityToken"
                 | "GetRoleCredentials"
                 | "CreateJoinToken"
+                | "ConsoleLogin"
+                | "CreateOAuth2Token"
         )
 }
 

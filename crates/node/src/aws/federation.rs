@@ -14,10 +14,10 @@ use tidegate_query::{Asked, Code, Fields, Form, Refusal, Service};
 use tidegate_replica::GroupId;
 use tidegate_service::{AssumeFederated, Vouched, assume_federated};
 
+pub(crate) use self::web_identity::provider_name;
 pub(super) use self::{
     outbound::{disable, enable, get_info, get_token},
     published::published,
-    web_identity::provider_name,
 };
 use super::{
     admit,

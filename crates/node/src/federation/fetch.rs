@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use http::{Request, StatusCode, Uri, header};
-use http_body_util::{BodyExt as _, Empty, Limited};
+use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use rustls::{
@@ -77,6 +77,12 @@ impl core::fmt::Debug for Fetcher {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
         f.debug_struct("Fetcher").field("private", &self.private).finish_non_exhaustive()
     }
+}
+
+/// A form to post.
+pub(crate) struct Post {
+    pub(crate) form: String,
+    pub(crate) authorization: Option<String>,
 }
 
 /// Where a URL leads.
@@ -168,7 +174,7 @@ impl Fetcher {
         request: http::request::Builder,
         body: bytes::Bytes,
     ) -> Result<(), String> {
-        let request = request.body(http_body_util::Full::new(body)).map_err(|e| e.to_string())?;
+        let request = request.body(Full::new(body)).map_err(|e| e.to_string())?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(self.dial(url).await?))
             .await
             .map_err(|e| e.to_string())?;
@@ -186,9 +192,20 @@ impl Fetcher {
         thumbprints: &[String],
         development: bool,
     ) -> Result<Vec<u8>, FetchError> {
+        self.request(url, None, thumbprints, development).await
+    }
+
+    /// The same, or the answer to a form.
+    pub(super) async fn request(
+        &self,
+        url: &str,
+        post: Option<Post>,
+        thumbprints: &[String],
+        development: bool,
+    ) -> Result<Vec<u8>, FetchError> {
         let place = place(url, development)?;
         let Ok(_place) = self.places.try_acquire() else { return Err(FetchError::Soon) };
-        let got = self.get_from(&place, thumbprints, development);
+        let got = self.get_from(&place, post, thumbprints, development);
         tokio::time::timeout(FETCH_MAX, got).await.unwrap_or(Err(FetchError::Unreachable))
     }
 
@@ -210,6 +227,7 @@ impl Fetcher {
     async fn get_from(
         &self,
         place: &Place,
+        post: Option<Post>,
         thumbprints: &[String],
         development: bool,
     ) -> Result<Vec<u8>, FetchError> {
@@ -228,11 +246,20 @@ impl Fetcher {
             (true, 443) | (false, 80) => place.host.clone(),
             (_, port) => format!("{}:{port}", place.host),
         };
-        let request = Request::get(&place.target)
+        let mut request = Request::get(&place.target);
+        if let Some(post) = &post {
+            request = request
+                .method("POST")
+                .header(header::CONTENT_TYPE, "application/x-www-form-urlencoded");
+            if let Some(authorization) = &post.authorization {
+                request = request.header(header::AUTHORIZATION, authorization);
+            }
+        }
+        let request = request
             .header(header::HOST, host)
             .header(header::ACCEPT, "application/json")
             .header(header::USER_AGENT, concat!("tidegate/", env!("CARGO_PKG_VERSION")))
-            .body(Empty::<bytes::Bytes>::new())
+            .body(Full::<bytes::Bytes>::from(post.map(|post| post.form).unwrap_or_default()))
             .map_err(|_| FetchError::Url)?;
         let answer = sender.send_request(request).await.map_err(|_| FetchError::Unreachable)?;
         if answer.status() != StatusCode::OK {

@@ -11,6 +11,7 @@ mod policies;
 mod quotas;
 mod roles;
 mod shapes;
+mod sign_in;
 mod users;
 
 use std::sync::Arc;
@@ -30,7 +31,7 @@ use tidegate_replica::GroupId;
 use tidegate_service::{Caller, Reason, ServiceError};
 use tonic::{Request, Response, Status};
 
-pub(super) use self::calls::page;
+pub(super) use self::{calls::page, sign_in::SignInHandler};
 use self::{
     calls::{Subject, evidence, mutate, own_name, read},
     shapes::{

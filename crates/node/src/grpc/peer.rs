@@ -350,6 +350,17 @@ impl PeerHandler {
                 let answer = carrying::packed_full(answer).await;
                 CarryResponse { group: to.map(|to| to.group.0), ..answer }
             }
+            Door::SignIn => {
+                let region = carrying::region_of(&self.core, carrier).unwrap_or_default();
+                let address =
+                    source.ok_or_else(|| Status::invalid_argument("a visit has an address"))?;
+                let answer = crate::sign_in::carried(&self.core, &parts, &body, address, &region);
+                let (answer, to) = Box::pin(carrying::noting(answer)).await;
+                CarryResponse {
+                    group: to.map(|to| to.group.0),
+                    ..carrying::packed_full(answer).await
+                }
+            }
             Door::Unspecified => return Err(Status::invalid_argument("a call came to some door")),
         };
         Ok(Response::new(answer))
@@ -370,7 +381,9 @@ impl PeerHandler {
                 let region = carrying::region_of(&self.core, carrier);
                 aws::verified(&self.core, &parts, &body, source, region.as_deref()).await
             }
-            Door::Unspecified => return Err(Status::invalid_argument("a call came to some door")),
+            Door::SignIn | Door::Unspecified => {
+                return Err(Status::invalid_argument("a call came to some door"));
+            }
         };
         let presented = verified.map_err(Status::unauthenticated)?;
         let keys = carrying::granted(&self.core, &presented)?;

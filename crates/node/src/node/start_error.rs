@@ -93,6 +93,9 @@ pub enum StartError {
     /// It can't carry out `--distrust`.
     #[error("--distrust is refused: {0}")]
     Distrust(String),
+    /// The console has another name than its passkeys.
+    #[error("{0}")]
+    ConsoleName(String),
 }
 
 impl StartError {

@@ -215,6 +215,7 @@ pub struct AccessKey {
 }
 /// A fresh access key. The secret is shown once.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
 pub struct CreatedAccessKey {
     /// The key.
     #[prost(message, optional, tag = "1")]
@@ -7454,6 +7455,1367 @@ pub mod iam_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "tidegate.iam.v1.IamService";
     impl<T> tonic::server::NamedService for IamServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// An MFA device or a passkey.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SecondFactor {
+    /// The serial number that DeactivateMFADevice takes.
+    #[prost(string, tag = "1")]
+    pub serial_number: ::prost::alloc::string::String,
+    /// passkey or totp.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// Its name.
+    #[prost(string, tag = "3")]
+    pub label: ::prost::alloc::string::String,
+    /// The time from which the user has it.
+    #[prost(message, optional, tag = "4")]
+    pub created: ::core::option::Option<::prost_types::Timestamp>,
+}
+/// The session of a browser or a command line.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignInSession {
+    /// Its id: the access key id that the audit trail shows for its calls.
+    #[prost(string, tag = "1")]
+    pub session_id: ::prost::alloc::string::String,
+    /// browser or cli.
+    #[prost(string, tag = "2")]
+    pub client: ::prost::alloc::string::String,
+    /// The provider's name for the person who has a role.
+    #[prost(string, tag = "3")]
+    pub subject: ::prost::alloc::string::String,
+    /// The second factor that was shown; empty: none.
+    #[prost(string, tag = "4")]
+    pub factor: ::prost::alloc::string::String,
+    /// The browser's IP address.
+    #[prost(string, tag = "5")]
+    pub address: ::prost::alloc::string::String,
+    /// The browser and its system, as it names them.
+    #[prost(string, tag = "6")]
+    pub device: ::prost::alloc::string::String,
+    /// The time of the sign-in.
+    #[prost(message, optional, tag = "7")]
+    pub signed_in: ::core::option::Option<::prost_types::Timestamp>,
+    /// Its latest end. A browser's session also ends after 15 idle minutes.
+    #[prost(message, optional, tag = "8")]
+    pub expires: ::core::option::Option<::prost_types::Timestamp>,
+    /// True for the session that asks.
+    #[prost(bool, tag = "9")]
+    pub is_current: bool,
+}
+/// An identity provider that people may sign in with.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SignInProvider {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The ARN of the provider in IAM.
+    #[prost(string, tag = "2")]
+    pub provider_arn: ::prost::alloc::string::String,
+    /// The link that begins a sign-in.
+    #[prost(string, tag = "3")]
+    pub sign_in_url: ::prost::alloc::string::String,
+    /// The redirect URI or assertion consumer URL to register at the provider.
+    #[prost(string, tag = "4")]
+    pub redirect_url: ::prost::alloc::string::String,
+    /// SAML: true if it may send responses that nobody asked for.
+    #[prost(bool, tag = "5")]
+    pub allow_unsolicited: bool,
+}
+/// Asks GetSignInProfile.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSignInProfileRequest {
+    /// The user's name; empty: the caller.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// How fresh the answer must be.
+    #[prost(message, optional, tag = "2")]
+    pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+}
+/// Answers GetSignInProfile.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSignInProfileResponse {
+    /// Without a password the user can't sign in.
+    #[prost(bool, tag = "1")]
+    pub has_password: bool,
+    /// The MFA devices and passkeys.
+    #[prost(message, repeated, tag = "2")]
+    pub factors: ::prost::alloc::vec::Vec<SecondFactor>,
+    /// The number of unused recovery codes.
+    #[prost(uint32, tag = "3")]
+    pub recovery_codes: u32,
+    /// The wrong tries that count now, of 10.
+    #[prost(uint32, tag = "4")]
+    pub wrong_tries: u32,
+    /// The end of the lockout for unknown devices; absent: there is none.
+    #[prost(message, optional, tag = "5")]
+    pub locked_until: ::core::option::Option<::prost_types::Timestamp>,
+    /// The last sign-in; absent: never.
+    #[prost(message, optional, tag = "6")]
+    pub last_sign_in: ::core::option::Option<::prost_types::Timestamp>,
+    /// The time from which an order can recover the account's root user; absent: there is no order.
+    #[prost(message, optional, tag = "7")]
+    pub root_recovery_due: ::core::option::Option<::prost_types::Timestamp>,
+    /// The freshness of the answer.
+    #[prost(message, optional, tag = "8")]
+    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+}
+/// Asks ListSessions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSessionsRequest {
+    /// The user's name; empty: the caller.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// A role's name, in place of a user's.
+    #[prost(string, tag = "2")]
+    pub role_name: ::prost::alloc::string::String,
+    /// Items of a page; 0: 100.
+    #[prost(uint32, tag = "3")]
+    pub page_size: u32,
+    /// The token of the page before.
+    #[prost(string, tag = "4")]
+    pub page_token: ::prost::alloc::string::String,
+    /// How fresh the answer must be.
+    #[prost(message, optional, tag = "5")]
+    pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+}
+/// Answers ListSessions.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSessionsResponse {
+    /// The sessions, ordered by id.
+    #[prost(message, repeated, tag = "1")]
+    pub sessions: ::prost::alloc::vec::Vec<SignInSession>,
+    /// The token of the next page; empty: this is the last.
+    #[prost(string, tag = "2")]
+    pub next_page_token: ::prost::alloc::string::String,
+    /// The freshness of the answer.
+    #[prost(message, optional, tag = "3")]
+    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+}
+/// Asks RevokeSessions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeSessionsRequest {
+    /// The user's name; empty: the caller.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// A role's name, in place of a user's.
+    #[prost(string, tag = "2")]
+    pub role_name: ::prost::alloc::string::String,
+    /// One session; empty: all of them.
+    #[prost(string, tag = "3")]
+    pub session_id: ::prost::alloc::string::String,
+    /// Names the change, so that it takes effect once.
+    #[prost(string, tag = "4")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Checks the request and changes nothing.
+    #[prost(bool, tag = "5")]
+    pub validate_only: bool,
+}
+/// Answers RevokeSessions.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RevokeSessionsResponse {
+    /// The place of the change.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Asks UnlockUser.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnlockUserRequest {
+    /// The user's name; empty: the caller.
+    #[prost(string, tag = "1")]
+    pub user_name: ::prost::alloc::string::String,
+    /// Names the change, so that it takes effect once.
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Checks the request and changes nothing.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+/// Answers UnlockUser.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct UnlockUserResponse {
+    /// The place of the change.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Asks SetRootPassword.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct SetRootPasswordRequest {
+    /// The new password. A line break at its end is dropped.
+    #[prost(string, tag = "1")]
+    pub password: ::prost::alloc::string::String,
+    /// Names the change, so that it takes effect once.
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Checks the request and changes nothing.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+/// Answers SetRootPassword.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetRootPasswordResponse {
+    /// The place of the change.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Asks CancelRootRecovery.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRootRecoveryRequest {
+    /// Names the change, so that it takes effect once.
+    #[prost(string, tag = "1")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Checks the request and changes nothing.
+    #[prost(bool, tag = "2")]
+    pub validate_only: bool,
+}
+/// Answers CancelRootRecovery.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CancelRootRecoveryResponse {
+    /// The place of the change.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Asks GetSignInSettings.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetSignInSettingsRequest {
+    /// How fresh the answer must be.
+    #[prost(message, optional, tag = "1")]
+    pub consistency: ::core::option::Option<super::super::common::v1::Consistency>,
+}
+/// Answers GetSignInSettings.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetSignInSettingsResponse {
+    /// modern or pci.
+    #[prost(string, tag = "1")]
+    pub rules: ::prost::alloc::string::String,
+    /// The providers that people may sign in with.
+    #[prost(message, repeated, tag = "2")]
+    pub providers: ::prost::alloc::vec::Vec<SignInProvider>,
+    /// The freshness of the answer.
+    #[prost(message, optional, tag = "3")]
+    pub evidence: ::core::option::Option<super::super::common::v1::Evidence>,
+}
+/// Asks SetSignInRules.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSignInRulesRequest {
+    /// modern or pci.
+    #[prost(string, tag = "1")]
+    pub rules: ::prost::alloc::string::String,
+    /// Names the change, so that it takes effect once.
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Checks the request and changes nothing.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+/// Answers SetSignInRules.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetSignInRulesResponse {
+    /// The place of the change.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Asks PutSignInProvider.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[prost(skip_debug)]
+pub struct PutSignInProviderRequest {
+    /// The name that people choose it by: up to 32 small letters, digits and hyphens.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// The ARN of the provider in IAM.
+    #[prost(string, tag = "2")]
+    pub provider_arn: ::prost::alloc::string::String,
+    /// OIDC: one of the provider's client ids.
+    #[prost(string, tag = "3")]
+    pub client_id: ::prost::alloc::string::String,
+    /// OIDC: its secret; empty: a public client.
+    #[prost(string, tag = "4")]
+    pub client_secret: ::prost::alloc::string::String,
+    /// SAML: accepts responses that nobody asked for, after asking the person.
+    #[prost(bool, tag = "5")]
+    pub allow_unsolicited: bool,
+    /// Names the change, so that it takes effect once.
+    #[prost(string, tag = "6")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Checks the request and changes nothing.
+    #[prost(bool, tag = "7")]
+    pub validate_only: bool,
+}
+/// Answers PutSignInProvider.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PutSignInProviderResponse {
+    /// The provider.
+    #[prost(message, optional, tag = "1")]
+    pub provider: ::core::option::Option<SignInProvider>,
+    /// The place of the change.
+    #[prost(message, optional, tag = "2")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Asks DeleteSignInProvider.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSignInProviderRequest {
+    /// Its name.
+    #[prost(string, tag = "1")]
+    pub name: ::prost::alloc::string::String,
+    /// Names the change, so that it takes effect once.
+    #[prost(string, tag = "2")]
+    pub request_id: ::prost::alloc::string::String,
+    /// Checks the request and changes nothing.
+    #[prost(bool, tag = "3")]
+    pub validate_only: bool,
+}
+/// Answers DeleteSignInProvider.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeleteSignInProviderResponse {
+    /// The place of the change.
+    #[prost(message, optional, tag = "1")]
+    pub metadata: ::core::option::Option<super::super::common::v1::ResponseMetadata>,
+}
+/// Generated client implementations.
+pub mod sign_in_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// Manages the sign-in of people. They sign in at the console.
+    #[derive(Debug, Clone)]
+    pub struct SignInServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SignInServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SignInServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SignInServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SignInServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Shows the factors and the lockout of a user. Needs iam:ListMFADevices, unless a person asks about
+        /// herself.
+        pub async fn get_sign_in_profile(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSignInProfileRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSignInProfileResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/GetSignInProfile",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.SignInService", "GetSignInProfile"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lists the sign-in sessions of a user or role. Needs tidegate:ListSessions, unless a person asks
+        /// about herself.
+        pub async fn list_sessions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSessionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/ListSessions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.SignInService", "ListSessions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Ends sign-in sessions, with all credentials that came of them. Needs tidegate:RevokeSessions,
+        /// unless a person ends her own.
+        pub async fn revoke_sessions(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RevokeSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeSessionsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/RevokeSessions",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.SignInService", "RevokeSessions"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Forgets the wrong tries of a user. Needs tidegate:UnlockUser.
+        pub async fn unlock_user(
+            &mut self,
+            request: impl tonic::IntoRequest<super::UnlockUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UnlockUserResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/UnlockUser",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("tidegate.iam.v1.SignInService", "UnlockUser"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// Sets the root user's password and ends its sign-in sessions. Only the root user may.
+        pub async fn set_root_password(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetRootPasswordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetRootPasswordResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/SetRootPassword",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.SignInService", "SetRootPassword"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Cancels the order to recover the root user. Only the root user may.
+        pub async fn cancel_root_recovery(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CancelRootRecoveryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRootRecoveryResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/CancelRootRecovery",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.iam.v1.SignInService",
+                        "CancelRootRecovery",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Shows the account's rules and providers. Needs tidegate:GetSignInSettings.
+        pub async fn get_sign_in_settings(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetSignInSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSignInSettingsResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/GetSignInSettings",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.SignInService", "GetSignInSettings"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Chooses the account's rules. Needs iam:UpdateAccountPasswordPolicy.
+        pub async fn set_sign_in_rules(
+            &mut self,
+            request: impl tonic::IntoRequest<super::SetSignInRulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetSignInRulesResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/SetSignInRules",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.SignInService", "SetSignInRules"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Lets people sign in with an OIDC or SAML provider of the account. Needs tidegate:PutSignInProvider.
+        pub async fn put_sign_in_provider(
+            &mut self,
+            request: impl tonic::IntoRequest<super::PutSignInProviderRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutSignInProviderResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/PutSignInProvider",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("tidegate.iam.v1.SignInService", "PutSignInProvider"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Stops sign-in with a provider and ends its sessions. Needs tidegate:DeleteSignInProvider.
+        pub async fn delete_sign_in_provider(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DeleteSignInProviderRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSignInProviderResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/tidegate.iam.v1.SignInService/DeleteSignInProvider",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new(
+                        "tidegate.iam.v1.SignInService",
+                        "DeleteSignInProvider",
+                    ),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod sign_in_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SignInServiceServer.
+    #[async_trait]
+    pub trait SignInService: std::marker::Send + std::marker::Sync + 'static {
+        /// Shows the factors and the lockout of a user. Needs iam:ListMFADevices, unless a person asks about
+        /// herself.
+        async fn get_sign_in_profile(
+            &self,
+            request: tonic::Request<super::GetSignInProfileRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSignInProfileResponse>,
+            tonic::Status,
+        >;
+        /// Lists the sign-in sessions of a user or role. Needs tidegate:ListSessions, unless a person asks
+        /// about herself.
+        async fn list_sessions(
+            &self,
+            request: tonic::Request<super::ListSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSessionsResponse>,
+            tonic::Status,
+        >;
+        /// Ends sign-in sessions, with all credentials that came of them. Needs tidegate:RevokeSessions,
+        /// unless a person ends her own.
+        async fn revoke_sessions(
+            &self,
+            request: tonic::Request<super::RevokeSessionsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RevokeSessionsResponse>,
+            tonic::Status,
+        >;
+        /// Forgets the wrong tries of a user. Needs tidegate:UnlockUser.
+        async fn unlock_user(
+            &self,
+            request: tonic::Request<super::UnlockUserRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::UnlockUserResponse>,
+            tonic::Status,
+        >;
+        /// Sets the root user's password and ends its sign-in sessions. Only the root user may.
+        async fn set_root_password(
+            &self,
+            request: tonic::Request<super::SetRootPasswordRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetRootPasswordResponse>,
+            tonic::Status,
+        >;
+        /// Cancels the order to recover the root user. Only the root user may.
+        async fn cancel_root_recovery(
+            &self,
+            request: tonic::Request<super::CancelRootRecoveryRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CancelRootRecoveryResponse>,
+            tonic::Status,
+        >;
+        /// Shows the account's rules and providers. Needs tidegate:GetSignInSettings.
+        async fn get_sign_in_settings(
+            &self,
+            request: tonic::Request<super::GetSignInSettingsRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetSignInSettingsResponse>,
+            tonic::Status,
+        >;
+        /// Chooses the account's rules. Needs iam:UpdateAccountPasswordPolicy.
+        async fn set_sign_in_rules(
+            &self,
+            request: tonic::Request<super::SetSignInRulesRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::SetSignInRulesResponse>,
+            tonic::Status,
+        >;
+        /// Lets people sign in with an OIDC or SAML provider of the account. Needs tidegate:PutSignInProvider.
+        async fn put_sign_in_provider(
+            &self,
+            request: tonic::Request<super::PutSignInProviderRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::PutSignInProviderResponse>,
+            tonic::Status,
+        >;
+        /// Stops sign-in with a provider and ends its sessions. Needs tidegate:DeleteSignInProvider.
+        async fn delete_sign_in_provider(
+            &self,
+            request: tonic::Request<super::DeleteSignInProviderRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DeleteSignInProviderResponse>,
+            tonic::Status,
+        >;
+    }
+    /// Manages the sign-in of people. They sign in at the console.
+    #[derive(Debug)]
+    pub struct SignInServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SignInServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SignInServiceServer<T>
+    where
+        T: SignInService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/tidegate.iam.v1.SignInService/GetSignInProfile" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSignInProfileSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::GetSignInProfileRequest>
+                    for GetSignInProfileSvc<T> {
+                        type Response = super::GetSignInProfileResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSignInProfileRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::get_sign_in_profile(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSignInProfileSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.SignInService/ListSessions" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSessionsSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::ListSessionsRequest>
+                    for ListSessionsSvc<T> {
+                        type Response = super::ListSessionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSessionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::list_sessions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSessionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.SignInService/RevokeSessions" => {
+                    #[allow(non_camel_case_types)]
+                    struct RevokeSessionsSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::RevokeSessionsRequest>
+                    for RevokeSessionsSvc<T> {
+                        type Response = super::RevokeSessionsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RevokeSessionsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::revoke_sessions(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RevokeSessionsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.SignInService/UnlockUser" => {
+                    #[allow(non_camel_case_types)]
+                    struct UnlockUserSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::UnlockUserRequest>
+                    for UnlockUserSvc<T> {
+                        type Response = super::UnlockUserResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::UnlockUserRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::unlock_user(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = UnlockUserSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.SignInService/SetRootPassword" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetRootPasswordSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::SetRootPasswordRequest>
+                    for SetRootPasswordSvc<T> {
+                        type Response = super::SetRootPasswordResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetRootPasswordRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::set_root_password(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetRootPasswordSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.SignInService/CancelRootRecovery" => {
+                    #[allow(non_camel_case_types)]
+                    struct CancelRootRecoverySvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::CancelRootRecoveryRequest>
+                    for CancelRootRecoverySvc<T> {
+                        type Response = super::CancelRootRecoveryResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CancelRootRecoveryRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::cancel_root_recovery(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CancelRootRecoverySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.SignInService/GetSignInSettings" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetSignInSettingsSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::GetSignInSettingsRequest>
+                    for GetSignInSettingsSvc<T> {
+                        type Response = super::GetSignInSettingsResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetSignInSettingsRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::get_sign_in_settings(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetSignInSettingsSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.SignInService/SetSignInRules" => {
+                    #[allow(non_camel_case_types)]
+                    struct SetSignInRulesSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::SetSignInRulesRequest>
+                    for SetSignInRulesSvc<T> {
+                        type Response = super::SetSignInRulesResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::SetSignInRulesRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::set_sign_in_rules(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SetSignInRulesSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.SignInService/PutSignInProvider" => {
+                    #[allow(non_camel_case_types)]
+                    struct PutSignInProviderSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::PutSignInProviderRequest>
+                    for PutSignInProviderSvc<T> {
+                        type Response = super::PutSignInProviderResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::PutSignInProviderRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::put_sign_in_provider(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = PutSignInProviderSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/tidegate.iam.v1.SignInService/DeleteSignInProvider" => {
+                    #[allow(non_camel_case_types)]
+                    struct DeleteSignInProviderSvc<T: SignInService>(pub Arc<T>);
+                    impl<
+                        T: SignInService,
+                    > tonic::server::UnaryService<super::DeleteSignInProviderRequest>
+                    for DeleteSignInProviderSvc<T> {
+                        type Response = super::DeleteSignInProviderResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DeleteSignInProviderRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SignInService>::delete_sign_in_provider(
+                                        &inner,
+                                        request,
+                                    )
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DeleteSignInProviderSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SignInServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "tidegate.iam.v1.SignInService";
+    impl<T> tonic::server::NamedService for SignInServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -615,6 +615,8 @@ pub enum Door {
     Grpc = 1,
     /// That of unmodified AWS clients.
     Aws = 2,
+    /// The sign-in pages of the console.
+    SignIn = 3,
 }
 impl Door {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -626,6 +628,7 @@ impl Door {
             Self::Unspecified => "DOOR_UNSPECIFIED",
             Self::Grpc => "DOOR_GRPC",
             Self::Aws => "DOOR_AWS",
+            Self::SignIn => "DOOR_SIGN_IN",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -634,6 +637,7 @@ impl Door {
             "DOOR_UNSPECIFIED" => Some(Self::Unspecified),
             "DOOR_GRPC" => Some(Self::Grpc),
             "DOOR_AWS" => Some(Self::Aws),
+            "DOOR_SIGN_IN" => Some(Self::SignIn),
             _ => None,
         }
     }

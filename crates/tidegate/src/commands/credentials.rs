@@ -75,6 +75,7 @@ pub(crate) fn save(answer: &mut DynamicMessage, model: &Path, path: &Path) -> Re
     profile.session_token = get(answer, session).filter(|t| !t.is_empty());
     // Who gets the file is no operator for that.
     profile.recovery_key = None;
+    profile.login = None;
     if profile.secret_access_key.is_empty() {
         warn(answer);
         return Err("there is no secret to save".into());

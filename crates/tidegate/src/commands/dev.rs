@@ -11,6 +11,7 @@ use rustix::fs::Mode;
 use tidegate_node::gate::Model;
 use tokio::sync::{Mutex, watch};
 
+pub(super) use self::environment::quoted;
 use super::{Failure, Globals, node::told_to_stop};
 use crate::dev::{
     DevCluster, Keeping, admin,
@@ -117,7 +118,8 @@ async fn serve(args: &Args, place: &Place) -> Result<(), Failure> {
     cluster.set_propagation(args.propagation, args.propagation_seed);
     let path = cluster.layout().profile_path();
     let profile = crate::profile::read(&path)?;
-    let text = next::text(&profile, &path, args.propagation);
+    let text = next::text(&profile, &path, args.propagation)
+        + &next::console(&profile, &cluster.layout().root_password()?);
     let cluster = Arc::new(Mutex::new(cluster));
     let (stop, mut stopped) = watch::channel(false);
     let admin = profile.admin.clone();

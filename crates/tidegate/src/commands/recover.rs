@@ -75,7 +75,7 @@ fn for_people(answer: &Value, at_hand: bool) -> String {
     text
 }
 
-fn read_key(path: &Path) -> Result<RecoveryKey, Failure> {
+pub(super) fn read_key(path: &Path) -> Result<RecoveryKey, Failure> {
     let shown = path.display();
     let text = fs::read_to_string(path).map_err(|e| format!("`{shown}` can't be read: {e}"))?;
     RecoveryKey::from_pem(&text).map_err(|e| format!("`{shown}` can't be used: {e}").into())

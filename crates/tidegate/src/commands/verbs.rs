@@ -62,6 +62,8 @@ const fn f(path: &'static str, name: &'static str, kind: Kind, about: &'static s
 const USER: Field = f("user_name", "USER", Kind::Required, "The user's name");
 const SELF: Field =
     f("user_name", "USER", Kind::Optional, "The user's name; the caller by default");
+const OF_ROLE: Field = f("role_name", "role", Kind::Option, "A role, in place of a user");
+const PROVIDER: Field = f("name", "NAME", Kind::Required, "The name that people choose it by");
 const GROUP: Field = f("group_name", "GROUP", Kind::Required, "The group's name");
 const ROLE: Field = f("role_name", "ROLE", Kind::Required, "The role's name");
 const ARN: Field = f("policy_arn", "POLICY_ARN", Kind::Required, "ARN of a managed policy");
@@ -122,6 +124,9 @@ macro_rules! verbs {
 macro_rules! service {
     (Iam) => {
         "iam.v1.IamService"
+    };
+    (SignIn) => {
+        "iam.v1.SignInService"
     };
     (Account) => {
         "iam.v1.AccountService"
@@ -207,6 +212,16 @@ verbs! {
     "key" "set" "Makes a key Active or Inactive" Iam/UpdateAccessKey [KEY, f("status", "STATUS", Kind::Required, "Active or Inactive"), OF_USER] NONE;
     "key" "delete" "Deletes a key" Iam/DeleteAccessKey [KEY, OF_USER] NONE;
     "key" "list" "Lists keys" Iam/ListAccessKeys [SELF] ("access_keys", &["access_key_id", "user_name", "status", "create_date", "last_used"]);
+    "sign-in" "show" "Shows the factors and the lockout of a user" SignIn/GetSignInProfile [SELF] NONE;
+    "sign-in" "sessions" "Lists sessions of browsers and command lines" SignIn/ListSessions [SELF, OF_ROLE] ("sessions", &["session_id", "client", "subject", "device", "address", "signed_in", "expires"]);
+    "sign-in" "revoke" "Ends sessions, with all credentials that came of them" SignIn/RevokeSessions [SELF, OF_ROLE, f("session_id", "session", Kind::Option, "One session; all by default")] NONE;
+    "sign-in" "unlock" "Forgets the wrong tries of a user" SignIn/UnlockUser [SELF] NONE;
+    "sign-in" "root-password" "Sets the root user's password; for the root user" SignIn/SetRootPassword [f("password", "FILE", Kind::File, "File with the password, - for standard input")] NONE;
+    "sign-in" "cancel-recovery" "Cancels an order of recover-root; for the root user" SignIn/CancelRootRecovery [] NONE;
+    "sign-in" "settings" "Shows the account's rules and identity providers" SignIn/GetSignInSettings [] NONE;
+    "sign-in" "set-rules" "Chooses the account's rules" SignIn/SetSignInRules [f("rules", "RULES", Kind::Required, "modern or pci")] NONE;
+    "sign-in" "put-provider" "Lets people sign in with an OIDC or SAML provider" SignIn/PutSignInProvider [PROVIDER, f("provider_arn", "PROVIDER_ARN", Kind::Required, "Its ARN in IAM"), f("client_id", "client-id", Kind::Option, "OIDC: the console's client id"), f("client_secret", "client-secret", Kind::SecretFile, "OIDC: file with its secret"), f("allow_unsolicited", "allow-unsolicited", Kind::Flag, "SAML: accepts a click on the provider's tile, after asking the person")] NONE;
+    "sign-in" "delete-provider" "Stops sign-in with a provider, and ends its sessions" SignIn/DeleteSignInProvider [PROVIDER] NONE;
     "hardware-token" "import" "Imports a token, so that a user can enable it" Iam/ImportHardwareToken [SERIAL, f("base32_seed", "FILE", Kind::File, "File with its seed in Base32, - for standard input")] NONE;
     "hardware-token" "delete" "Deletes a token that no user has" Iam/DeleteHardwareToken [SERIAL] NONE;
     "instance" "register" "Registers an instance; its secret is shown once" Instance/RegisterInstance [f("instance_profile_name", "profile-name", Kind::Option, "The instance profile whose role it has"), f("role_name", "role-name", Kind::Option, "Or else the role that it has"), f("region", "region", Kind::Option, "Its region; that of the called node by default")] NONE;
@@ -254,6 +269,7 @@ const NOUNS: &[(&str, &str)] = &[
     ("role", "Roles, and sessions of them"),
     ("policy", "Managed policies and their versions; policies in files"),
     ("key", "Access keys"),
+    ("sign-in", "Sessions, lockouts, rules and identity providers of people"),
     ("hardware-token", "Hardware TOTP tokens for MFA"),
     ("instance", "Instances, whose workloads are given a role's credentials"),
     ("sink", "Places that get the records of the audit trail"),

@@ -27,6 +27,8 @@ pub(crate) const GROUPS: u32 = 4;
 
 /// The operator's account in a development cluster.
 pub(crate) const OPERATOR_ACCOUNT: &str = "000000000001";
+/// The e-mail address of its root user.
+pub(crate) const OPERATOR_EMAIL: &str = "operator@dev.tidegate";
 
 /// Why a layout could not be written or read.
 #[derive(Debug, thiserror::Error)]
@@ -115,12 +117,17 @@ impl Place {
 }
 
 /// The profile that clients read.
-#[derive(Clone, Deserialize, Serialize)]
+#[derive(Clone, Default, Deserialize, Serialize)]
 pub(crate) struct Profile {
     /// Access key id of the operator's root user.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) access_key_id: String,
     /// Its secret.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
     pub(crate) secret_access_key: String,
+    /// The tokens of `tidegate login`, in place of a key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) login: Option<PathBuf>,
     /// The session token, with temporary credentials.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) session_token: Option<String>,
@@ -224,6 +231,15 @@ impl Layout {
         self.folder.join("profile.toml")
     }
 
+    /// The first password of the operator's root user. It is drawn when it is first asked for.
+    pub(crate) fn root_password(&self) -> Result<String, LayoutError> {
+        let path = self.folder.join("root.password");
+        if !path.exists() {
+            write_private(&path, &format!("{:.20}", secret()))?;
+        }
+        fs::read_to_string(&path).map_err(io_error(&path))
+    }
+
     /// Numbers of all nodes.
     pub(crate) fn nodes() -> Vec<u64> {
         REGIONS.iter().flat_map(|(_, nodes)| nodes.iter().copied()).collect()
@@ -310,6 +326,7 @@ impl Layout {
             access_key_id: key_id,
             secret_access_key: secret,
             session_token: None,
+            login: None,
             ca: folder.join("ca.pem"),
             endpoints,
             recovery_key: Some(recovery),
@@ -392,7 +409,7 @@ fn node_config(
         groups: GROUPS,
         voters: voters.to_vec(),
         operator_account: OPERATOR_ACCOUNT.to_owned(),
-        operator_email: "operator@dev.tidegate".to_owned(),
+        operator_email: OPERATOR_EMAIL.to_owned(),
         operator_access_key_id: key_id.to_owned(),
         operator_secret_file: folder.join("operator.secret"),
     });

@@ -108,6 +108,11 @@ impl DevCluster {
             }
         };
         tokio::time::timeout(READY_MAX, ready).await.map_err(|_| DevError::NotReady)?;
+        if let Some(first) = self.nodes.first()
+            && let Err(error) = first.plant_root_password(&self.layout.root_password()?).await
+        {
+            tracing::warn!(%error, "the root user has no password: set one with `tidegate sign-in root-password`");
+        }
         self.plant().await?;
         let (model, seed) = self.propagation;
         self.set_propagation(model, seed);

@@ -41,7 +41,7 @@ impl From<FetchError> for Refusal {
 }
 
 /// The name of a provider by the issuer of a token: its URL without the scheme. Without TLS only one on this machine, and in development.
-pub(in crate::aws) fn provider_name(issuer: &str, development: bool) -> Option<&str> {
+pub(crate) fn provider_name(issuer: &str, development: bool) -> Option<&str> {
     let (scheme, rest) = issuer.split_once("://")?;
     let host = rest.split(['/', '?', '#']).next().unwrap_or_default();
     let bare = host.rsplit_once(':').map_or(host, |(bare, _)| bare);

@@ -56,7 +56,7 @@ pub(super) async fn summary(call: &Call<'_>) -> Outcome {
         ("GlobalEndpointTokenVersion", settings::token_version(&account)),
         ("MFADevices", of(model::ResourceKind::MfaDevice)),
         ("MFADevicesInUse", account.mfa_devices().filter(|(_, d)| d.user.is_some()).count()),
-        ("AccountMFAEnabled", usize::from(account.mfa_devices_of("").next().is_some())),
+        ("AccountMFAEnabled", usize::from(account.factors("") > 0)),
         ("InstanceProfiles", of(model::ResourceKind::InstanceProfile)),
         ("Providers", providers),
     ];

@@ -10,6 +10,7 @@ use tidegate_model::{
         hardware_serial,
     },
     resource::{Body, Change, ChangeResource, Resource},
+    sign_in::{ChangeSignIn, SignInChange},
     version::PATHS_OF_DEVICES,
 };
 use tidegate_policy::UnixMillis;
@@ -186,6 +187,12 @@ pub(super) async fn resync(call: &Call<'_>) -> Outcome {
 pub(super) async fn deactivate(call: &Call<'_>) -> Outcome {
     let view = call.core.views.load();
     let user = user(call, view.account(call.caller.account)?);
+    if let Some((_, id)) =
+        call.text("SerialNumber").split_once(":u2f/").and_then(|(_, name)| name.rsplit_once('-'))
+    {
+        let change = Some(SignInChange::RemovePasskey(id.to_owned()));
+        return call.just(Command::ChangeSignIn(ChangeSignIn { user, change })).await;
+    }
     let name = hardware_name(&call.text("SerialNumber")).map_or_else(|| name(call), Ok)?;
     call.just(Command::DeactivateMfaDevice(DeactivateMfaDevice { name, user })).await
 }
@@ -245,7 +252,16 @@ pub(super) async fn list(call: &Call<'_>) -> Outcome {
     let devices = account
         .mfa_devices_of(&of)
         .map(|(r, d)| (r.name.to_ascii_lowercase(), Value::Structure(listed(&account, r, d))));
-    call.seen(&seen, call.page("MFADevices", devices)?)
+    let passkeys = account.passkeys(&of).iter().map(|passkey| {
+        let owner = MfaDevice { user: Some(of.clone()), ..MfaDevice::default() };
+        let fields = Fields::new()
+            .with_some("UserName", holder(&account, &owner))
+            .with("SerialNumber", account.passkey_arn(&of, passkey))
+            .with("EnableDate", UnixMillis(passkey.created));
+        (format!("u2f:{}", passkey.id), Value::Structure(fields))
+    });
+    let all: std::collections::BTreeMap<_, _> = devices.chain(passkeys).collect();
+    call.seen(&seen, call.page("MFADevices", all.into_iter())?)
 }
 
 pub(super) async fn list_virtual(call: &Call<'_>) -> Outcome {

@@ -1,13 +1,11 @@
 //! Passwords, what they must be like, and the alias under which people sign in.
 
-use tidegate_authn::{PasswordError, Secret, hash_password, verify_password};
 use tidegate_model::{
-    AccountState, Command, Envelope, Reply, ResourceKind,
+    Command, Envelope, Reply, ResourceKind,
     command::{ReleaseAlias, ReserveAlias},
     mfa::ChangePassword,
     resource::{
         AccountAlias, Body, Change, ChangeResource, LoginProfile, PasswordPolicy, Resource,
-        password_violation,
     },
 };
 use tidegate_policy::UnixMillis;
@@ -17,10 +15,11 @@ use tidegate_replica::GroupId;
 use super::providers::missing;
 use crate::{
     aws::{
-        answer::{Outcome, internal},
+        answer::Outcome,
         call::{Call, given, no_such},
     },
-    operations::{self, Done, May, Subject, draw},
+    operations::{self, Done, May, Subject},
+    sign_in::passwords,
 };
 
 const ALIAS: ResourceKind = ResourceKind::AccountAlias;
@@ -98,14 +97,6 @@ pub(super) async fn list_aliases(call: &Call<'_>) -> Outcome {
     call.seen(&seen, call.page("AccountAliases", aliases)?)
 }
 
-/// The policy of an account, which is named by the account's number.
-pub(super) fn policy(account: &AccountState) -> Option<&PasswordPolicy> {
-    match account.resource(POLICY, &account.id().to_string())?.value.body.as_ref() {
-        Some(Body::PasswordPolicy(policy)) => Some(policy),
-        _ => None,
-    }
-}
-
 /// What is not named goes back to its default: an update is no partial one.
 pub(super) async fn update_policy(call: &Call<'_>) -> Outcome {
     let yes = |name: &str| call.input.boolean(name).unwrap_or(false);
@@ -128,7 +119,7 @@ pub(super) async fn update_policy(call: &Call<'_>) -> Outcome {
 
 pub(super) async fn get_policy(call: &Call<'_>) -> Outcome {
     let (seen, account) = call.read(Subject::Account).await?;
-    let policy = policy(&account).ok_or_else(|| {
+    let policy = account.password_policy().ok_or_else(|| {
         let message =
             format!("The Password Policy with domain name {} cannot be found.", account.id());
         Refusal::new(Code::NoSuchEntity, message)
@@ -155,25 +146,15 @@ pub(super) async fn delete_policy(call: &Call<'_>) -> Outcome {
 /// The hash of the password that the call gives, if the account's policy takes it; empty where the call
 /// gives none. It takes tens of milliseconds, so only a caller who may set the password gets it.
 ///
-/// `name`: whose it is to be, unless it is the caller's own. AWS looks for the user first.
-async fn hash(call: &Call<'_>, _may: May, member: &str, name: &str) -> Result<String, Refusal> {
-    let Some(password) = call.input.text(member) else { return Ok(String::new()) };
+/// AWS looks for the user before it looks at the password.
+async fn hash(call: &Call<'_>, _may: May, name: &str) -> Result<String, Refusal> {
+    let Some(password) = call.input.text("Password") else { return Ok(String::new()) };
     let view = call.core.views.load();
     let account = view.account(call.caller.account)?;
-    if let Some(wrong) = password_violation(policy(account), password) {
-        if !name.is_empty() && account.user(name).is_none() {
-            return Err(no_such("user", name));
-        }
-        return Err(Refusal::new(Code::PasswordPolicyViolation, wrong));
+    match passwords::hash(call.core, account, name, password, 0).await {
+        Err(_) if !name.is_empty() && account.user(name).is_none() => Err(no_such("user", name)),
+        hashed => Ok(hashed?),
     }
-    let (password, salt) = (Secret::new(password.to_owned()), draw(call.core));
-    let turn = call.core.heavy.hashes.of(call.caller.account.as_u64()).await;
-    let hashed = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
-        hash_password(&password, &salt)
-    });
-    let hashed = hashed.await;
-    hashed.map_err(|e| internal(&e))?.map_err(|e| internal(&e))
 }
 
 fn profile(hash: String, reset_required: Option<bool>) -> LoginProfile {
@@ -207,7 +188,7 @@ pub(super) async fn create_login(call: &Call<'_>) -> Outcome {
         change(LOGIN, name.clone(), Change::Create(new))
     };
     let may = call.may(&command(String::new()))?;
-    let hash = hash(call, may, "Password", &name).await?;
+    let hash = hash(call, may, &name).await?;
     if hash.is_empty() {
         return Err(Refusal::new(Code::ValidationError, "A password is needed."));
     }
@@ -232,47 +213,12 @@ pub(super) async fn update_login(call: &Call<'_>) -> Outcome {
         change(LOGIN, name.clone(), Change::Update(update))
     };
     let may = call.may(&command(String::new()))?;
-    let hash = hash(call, may, "Password", &name).await?;
+    let hash = hash(call, may, &name).await?;
     call.just(command(hash)).await
 }
 
 pub(super) async fn delete_login(call: &Call<'_>) -> Outcome {
     call.just(change(LOGIN, call.user_name(), Change::Delete(true))).await
-}
-
-/// Which of these hashes is that of the password, for a caller who may change it.
-async fn find(
-    call: &Call<'_>,
-    _may: May,
-    password: &str,
-    hashes: Vec<String>,
-) -> Result<Option<String>, Refusal> {
-    let password = Secret::new(password.to_owned());
-    let turn = call.core.heavy.hashes.of(call.caller.account.as_u64()).await;
-    let found = tokio::task::spawn_blocking(move || {
-        let _turn = turn;
-        for hash in hashes {
-            match verify_password(&password, &hash) {
-                Ok(()) => return Ok(Some(hash)),
-                Err(PasswordError::Wrong) => {}
-                Err(e) => return Err(e),
-            }
-        }
-        Ok(None)
-    });
-    found.await.map_err(|e| internal(&e))?.map_err(|e| internal(&e))
-}
-
-/// The login profile of a user in the present view.
-fn own_profile(call: &Call<'_>, name: &str) -> Result<(LoginProfile, usize), Refusal> {
-    let view = call.core.views.load();
-    let account = view.account(call.caller.account)?;
-    let found = account.resource(LOGIN, name).and_then(|r| match &r.value.body {
-        Some(Body::LoginProfile(login)) => Some(login.clone()),
-        _ => None,
-    });
-    let forbidden = policy(account).map_or(0, |p| p.reuse_prevention as usize);
-    Ok((found.ok_or_else(|| missing(LOGIN, name))?, forbidden))
 }
 
 /// The caller's own password.
@@ -282,25 +228,19 @@ pub(super) async fn change_own(call: &Call<'_>) -> Outcome {
         return Err(Refusal::new(Code::InvalidUserType, message));
     };
     let mut change = ChangePassword { user: name.to_owned(), ..ChangePassword::default() };
-    let may = call.may(&Command::ChangePassword(change.clone()))?;
-    let core = call.core;
-    let guessed = format!("password of {}", name.to_ascii_lowercase());
-    let account = call.caller.account;
-    let (login, forbidden) = own_profile(call, name)?;
-    if !core.attempts.take(account, &guessed, core.platform.monotonic()) {
-        return Err(Refusal::new(Code::Throttling, "Rate exceeded"));
+    call.may(&Command::ChangePassword(change.clone()))?;
+    let (core, view) = (call.core, call.core.views.load());
+    let account = view.account(call.caller.account)?;
+    change.old_hash.clone_from(&account.password(name).ok_or_else(|| missing(LOGIN, name))?.hash);
+    match passwords::is_present(core, account, name, &call.text("OldPassword")).await? {
+        None => return Err(Refusal::new(Code::Throttling, "Rate exceeded")),
+        Some(false) => {
+            return Err(Refusal::new(Code::AccessDenied, "The old password was incorrect."));
+        }
+        Some(true) => {}
     }
-    let (old, new) = (call.text("OldPassword"), call.text("NewPassword"));
-    if find(call, may, &old, vec![login.hash.clone()]).await?.is_none() {
-        return Err(Refusal::new(Code::AccessDenied, "The old password was incorrect."));
-    }
-    core.attempts.right(account, &guessed);
-    let hash = hash(call, may, "NewPassword", "").await?;
-    let before = core::iter::once(&login.hash).chain(&login.previous).take(forbidden);
-    if find(call, may, &new, before.cloned().collect()).await?.is_some() {
-        let message = format!("Password can't be one of the last {forbidden} passwords");
-        return Err(Refusal::new(Code::PasswordPolicyViolation, message));
-    }
-    (change.old_hash, change.hash) = (login.hash, hash);
+    let remembered = account.passwords_remembered(name);
+    change.hash =
+        passwords::hash(core, account, name, &call.text("NewPassword"), remembered).await?;
     call.just(Command::ChangePassword(change)).await
 }

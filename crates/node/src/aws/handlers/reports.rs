@@ -11,7 +11,7 @@ use tidegate_model::{
 use tidegate_policy::UnixMillis;
 use tidegate_query::{Code, Fields, Refusal};
 
-use super::{held, passwords};
+use super::{held, shapes};
 use crate::{
     aws::{answer::Outcome, call::Call},
     operations::Subject,
@@ -74,11 +74,14 @@ fn line(
     uses: LastUses<'_>,
     (name, arn, created): (&str, &str, u64),
     user: &str,
-    password: [String; 4],
+    mut password: [String; 4],
 ) -> String {
     let mut columns = vec![name.to_owned(), arn.to_owned(), time(created)];
+    if let Some(used) = shapes::signed_in(account, user) {
+        password[1] = time(used.0);
+    }
     columns.extend(password);
-    columns.push(flag(account.mfa_devices_of(user).next().is_some()));
+    columns.push(flag(account.factors(user) > 0));
     let mut keys = account.access_keys(user);
     columns.extend(key(account, uses, keys.next().map(|k| &**k)));
     columns.extend(key(account, uses, keys.next().map(|k| &**k)));
@@ -99,7 +102,7 @@ fn quoted(text: &str) -> String {
 
 /// The report on an account.
 fn report(account: &AccountState, uses: LastUses<'_>) -> String {
-    let policy = passwords::policy(account);
+    let policy = account.password_policy();
     let created = account.account().map(|a| a.created).unwrap_or_default();
     let root = account.root_arn();
     let none = [UNSUPPORTED, UNKNOWN, UNSUPPORTED, UNSUPPORTED].map(ToOwned::to_owned);

@@ -39,6 +39,15 @@ pub(super) fn listed_user(account: &AccountState, u: &record::User) -> Fields {
         .with("UserId", &*u.id)
         .with("Arn", account.arn(EntityKind::User, &u.path, &u.name))
         .with("CreateDate", UnixMillis(u.created))
+        .with_some("PasswordLastUsed", signed_in(account, &u.name))
+}
+
+/// The last sign-in of a user; empty name: of the root user.
+pub(super) fn signed_in(account: &AccountState, user: &str) -> Option<UnixMillis> {
+    account
+        .person(user)
+        .filter(|person| person.signed_in > 0)
+        .map(|person| UnixMillis(person.signed_in))
 }
 
 /// A user with its boundary and tags.

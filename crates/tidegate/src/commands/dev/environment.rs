@@ -23,7 +23,7 @@ pub(crate) struct Args {
 }
 
 /// A value in quotes that a shell takes as it is.
-pub(super) fn quoted(value: &str) -> String {
+pub(crate) fn quoted(value: &str) -> String {
     format!("'{}'", value.replace('\'', r"'\''"))
 }
 
@@ -37,6 +37,7 @@ fn lines(profile: &Profile, endpoint: &Endpoint, ca: &Path, reads: &str) -> Stri
         ("AWS_ENDPOINT_URL", url.clone()),
         ("AWS_ENDPOINT_URL_IAM", url.clone()),
         ("AWS_ENDPOINT_URL_STS", url),
+        ("AWS_ENDPOINT_URL_SIGNIN", endpoint.console.clone()),
         ("AWS_CA_BUNDLE", ca.display().to_string()),
         ("AWS_ACCESS_KEY_ID", profile.access_key_id.clone()),
         ("AWS_SECRET_ACCESS_KEY", profile.secret_access_key.clone()),
@@ -113,6 +114,7 @@ mod tests {
             endpoints: vec![endpoint.clone()],
             admin: None,
             delayed: None,
+            login: None,
         };
         let lines = lines(&profile, &endpoint, Path::new("/d/ca.pem"), "read-your-writes");
         for line in [

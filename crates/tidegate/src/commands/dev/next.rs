@@ -9,7 +9,7 @@ use std::{
 use tidegate_node::gate::Model;
 
 use super::environment::quoted;
-use crate::dev::layout::Profile;
+use crate::dev::layout::{OPERATOR_ACCOUNT, OPERATOR_EMAIL, Profile};
 
 /// The warnings that come before anything else.
 pub(super) fn warning(listen: Option<IpAddr>) -> String {
@@ -70,6 +70,28 @@ Paste this into a terminal, and then any of the lines below it. It holds until t
 "#
     );
     text
+}
+
+/// The way into the console. A folder of an older build has none.
+pub(super) fn console(profile: &Profile, password: &str) -> String {
+    let Some(first) = profile.endpoints.first().filter(|e| !e.console.is_empty()) else {
+        return String::new();
+    };
+    format!(
+        "
+Or open the console, and sign in as the root user:
+
+  {}/signin?as=root
+  E-mail          {OPERATOR_EMAIL}
+  First password  {password}
+
+Users whom you make there sign in to the account {OPERATOR_ACCOUNT}. They need no access key:
+
+  aws login --profile ada                                        # AWS CLI v2
+  aws iam get-user --profile ada
+",
+        first.console
+    )
 }
 
 #[cfg(test)]

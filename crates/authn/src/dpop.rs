@@ -1,0 +1,63 @@
+//! Proofs that a command line holds the key of its tokens (RFC 9449), and PKCE (RFC 7636).
+
+use aws_lc_rs::{
+    digest::{SHA256, digest},
+    rand::SystemRandom,
+    signature::{ECDSA_P256_SHA256_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _},
+};
+use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
+use serde_json::{Value, json};
+
+use crate::{CLOCK_SKEW_SECONDS, JwkSet, Jws, JwsAlgorithm, merkle};
+
+/// The PKCE challenge of a verifier.
+pub fn pkce_challenge(verifier: &str) -> String {
+    URL_SAFE_NO_PAD.encode(digest(&SHA256, verifier.as_bytes()))
+}
+
+/// Verifies a proof for a POST to `url`, and gives a hash of its key. `now` is in seconds since the Unix epoch.
+pub fn verify_dpop(proof: &str, url: &str, now: u64) -> Option<merkle::Hash> {
+    let jws = Jws::parse(proof).ok().filter(|jws| jws.algorithm == JwsAlgorithm::Es256)?;
+    let header: Value =
+        serde_json::from_slice(&URL_SAFE_NO_PAD.decode(proof.split('.').next()?).ok()?).ok()?;
+    let (claims, key): (Value, _) = (jws.claims().ok()?, header.get("jwk")?);
+    let is_meant = header.get("typ")? == "dpop+jwt"
+        && claims.get("htm")? == "POST"
+        && claims.get("htu")? == url;
+    if !is_meant || claims.get("iat")?.as_u64()?.abs_diff(now) > CLOCK_SKEW_SECONDS {
+        return None;
+    }
+    JwkSet::parse(json!({ "keys": [key] }).to_string().as_bytes())?.verify(&jws).ok()?;
+    Some(merkle::leaf([key.get("x")?.as_str()?.as_bytes(), key.get("y")?.as_str()?.as_bytes()]))
+}
+
+/// Signs a proof named `id` with a P-256 key in PKCS #8. Gives `None` for any other key.
+pub fn sign_dpop(pkcs8: &[u8], url: &str, id: &str, now: u64) -> Option<String> {
+    let pair = EcdsaKeyPair::from_pkcs8(&ECDSA_P256_SHA256_FIXED_SIGNING, pkcs8).ok()?;
+    let (x, y) = pair.public_key().as_ref().get(1..)?.split_at_checked(32)?;
+    let key = json!({ "kty": "EC", "crv": "P-256", "x": URL_SAFE_NO_PAD.encode(x), "y": URL_SAFE_NO_PAD.encode(y) });
+    let header = json!({ "typ": "dpop+jwt", "alg": "ES256", "jwk": key });
+    let claims = json!({ "htm": "POST", "htu": url, "iat": now, "jti": id });
+    let signed = [header, claims].map(|part| URL_SAFE_NO_PAD.encode(part.to_string())).join(".");
+    let signature = pair.sign(&SystemRandom::new(), signed.as_bytes()).ok()?;
+    Some(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_proof_names_its_key_and_holds_for_one_url_and_a_short_time() {
+        let [ours, other] = [(); 2].map(|()| {
+            sign_dpop(&rcgen::KeyPair::generate().unwrap().serialize_der(), "u", "1", 1_000)
+                .unwrap()
+        });
+        assert_ne!(verify_dpop(&ours, "u", 1_300).unwrap(), verify_dpop(&other, "u", 700).unwrap());
+        assert_eq!(verify_dpop(&ours, "v", 1_000), None);
+        assert_eq!(verify_dpop(&ours, "u", 1_301), None);
+        let forged =
+            [ours.rsplit_once('.').unwrap().0, other.rsplit_once('.').unwrap().1].join(".");
+        assert_eq!(verify_dpop(&forged, "u", 1_000), None);
+    }
+}

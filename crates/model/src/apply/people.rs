@@ -1,0 +1,291 @@
+//! Applies the changes that known callers make to sign-in, and ends the sessions that other commands revoke.
+
+use super::{
+    Answer, Step,
+    resources::{mismatch, taken},
+};
+use crate::{
+    AccountState, CallerRef, Command, EntityKind, Rejection, RejectionKind, Reply, ResourceKind,
+    command::caller_kind,
+    mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice},
+    region::{Quarantine, ROOT_ENTITY, Subject},
+    resource::{Body, Change, Resource},
+    sign_in::{
+        ChangeSignIn, Lockout, NewDevice, NewProvider, Passkey, Revoke, Rules, Session,
+        SignInChange, session_in,
+    },
+    validate,
+};
+
+/// Refuses a change of the root user's way in to all but its own keys and sign-ins. A session of
+/// `AssumeRoot` passes for the root user elsewhere.
+pub(super) fn check_root_itself(c: &ChangeSignIn, caller: &CallerRef) -> Result<(), Rejection> {
+    let is_root = caller.kind == caller_kind::ROOT
+        || caller.kind == caller_kind::USER_SESSION && caller.id.is_empty();
+    if !is_root
+        && matches!(
+            c.change,
+            Some(SignInChange::SetRootPassword(_) | SignInChange::CancelRecovery(_))
+        )
+    {
+        return Err(Rejection::new(
+            RejectionKind::AccessDenied,
+            "Only the root user itself may do this.",
+        ));
+    }
+    Ok(())
+}
+
+/// Refuses to change a factor on the strength of an old sign-in (PCI DSS 8.3.3), at every door.
+pub(super) fn check_fresh(
+    account: &AccountState,
+    caller: &CallerRef,
+    command: &Command,
+    now: u64,
+) -> Result<(), Rejection> {
+    use SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, SetRootPassword};
+    let changes_factor = match command {
+        Command::EnableMfaDevice(_) | Command::DeactivateMfaDevice(_) => true,
+        Command::ChangeSignIn(c) => matches!(
+            c.change,
+            Some(
+                AddDevice(_)
+                    | AddPasskey(_)
+                    | RemovePasskey(_)
+                    | SetRecoveryCodes(_)
+                    | SetRootPassword(_)
+            )
+        ),
+        _ => false,
+    };
+    let session = session_in(&caller.lineage).and_then(|name| account.sign_in_session(&name, now));
+    if changes_factor && session.is_some_and(|session| !session.is_fresh(now)) {
+        let message = "This change needs a sign-in of the last five minutes. Sign in again.";
+        return Err(Rejection::new(RejectionKind::AccessDenied, message));
+    }
+    Ok(())
+}
+
+pub(super) fn ends_own_sessions(command: &Command) -> bool {
+    matches!(command, Command::ChangeSignIn(ChangeSignIn { change: Some(SignInChange::Revoke(which)), .. }) if which.is_own)
+}
+
+pub(super) fn forget_drawn(c: &mut ChangeSignIn) {
+    match &mut c.change {
+        Some(SignInChange::SetRootPassword(hash)) => hash.clear(),
+        Some(SignInChange::PutProvider(new)) => {
+            new.id.clear();
+            new.provider.sealed_secret.clear();
+        }
+        _ => {}
+    }
+}
+
+impl Step<'_> {
+    pub(super) fn change_sign_in(&mut self, c: &ChangeSignIn, access_key: &str) -> Answer {
+        self.check_sign_in_version()?;
+        let account = self.account;
+        let entity =
+            account.entity_of(&c.user).ok_or_else(|| Rejection::no_such("user", &c.user))?;
+        let before = account.person(&c.user).cloned().unwrap_or_default();
+        let mut person = before.clone();
+        match c.change.as_ref().ok_or_else(mismatch)? {
+            SignInChange::AddPasskey(_) | SignInChange::AddDevice(_)
+                if account.factors(&c.user) >= MFA_DEVICES_PER_USER_MAX =>
+            {
+                return Err(Rejection::limit("MFADevicesPerUser", MFA_DEVICES_PER_USER_MAX));
+            }
+            SignInChange::AddPasskey(new) if person.passkeys.iter().any(|old| old.id == new.id) => {
+                return Err(Rejection::exists("Passkey", &new.label));
+            }
+            SignInChange::AddPasskey(new) => {
+                person.passkeys.push(Passkey { created: self.time, ..new.clone() })
+            }
+            SignInChange::RemovePasskey(id) => {
+                person
+                    .passkeys
+                    .extract_if(.., |passkey| passkey.id == *id)
+                    .next()
+                    .ok_or_else(|| Rejection::no_such("passkey", id))?;
+                if account.factors(&c.user) == 1 {
+                    person.recovery_codes.clear();
+                }
+            }
+            SignInChange::AddDevice(new) => self.add_device(&c.user, new)?,
+            SignInChange::SetRecoveryCodes(_) if account.factors(&c.user) == 0 => {
+                return Err(Rejection::invalid(
+                    "Recovery codes stand in for a second factor. Add one first.",
+                ));
+            }
+            SignInChange::SetRecoveryCodes(codes) => {
+                person.recovery_codes.clone_from(&codes.hashes)
+            }
+            SignInChange::SetRootPassword(_) if entity != ROOT_ENTITY => return Err(mismatch()),
+            SignInChange::SetRootPassword(hash) => {
+                self.set_root_password(&mut person, hash);
+                person.lockout = Lockout::default();
+                self.end_sessions(|session| session.entity == entity);
+            }
+            SignInChange::Unlock(_) => person.lockout = Lockout::default(),
+            SignInChange::Revoke(which) => self.revoke(entity, which, access_key)?,
+            SignInChange::SetPci(is_pci) => {
+                self.put_body(account.id().as_str(), Body::SignInRules(Rules { is_pci: *is_pci }))
+            }
+            SignInChange::PutProvider(new) => self.put_provider(new)?,
+            SignInChange::DeleteProvider(name) => {
+                account
+                    .resource(ResourceKind::SignInProvider, name)
+                    .ok_or_else(|| Rejection::no_such("provider", name))?;
+                self.delete_named(ResourceKind::SignInProvider, name);
+                self.end_sessions(|session| session.provider.eq_ignore_ascii_case(name));
+            }
+            SignInChange::CancelRecovery(_) => person.recovery.code.clear(),
+        }
+        if person != before {
+            self.put_body(entity, Body::Person(Box::new(person)));
+        }
+        Ok(Reply::Done(true))
+    }
+
+    fn add_device(&mut self, user: &str, new: &NewDevice) -> Result<(), Rejection> {
+        let kind = ResourceKind::MfaDevice;
+        self.check_device(&new.name)?;
+        if self.account.resource(kind, &new.name).is_some() {
+            return Err(taken(kind, &new.name));
+        }
+        self.check_room(kind)?;
+        let device = MfaDevice {
+            sealed_seed: new.sealed_seed.clone(),
+            user: Some(user.to_ascii_lowercase()),
+            enabled: self.time,
+            last_step: new.step,
+            drift: 0,
+        };
+        let (name, body) = (new.name.clone(), Some(Body::MfaDevice(device)));
+        self.put_resource(
+            kind,
+            Resource {
+                id: name.clone(),
+                name,
+                path: "/".to_owned(),
+                created: self.time,
+                body,
+                ..Resource::default()
+            },
+        );
+        Ok(())
+    }
+
+    fn check_room(&self, kind: ResourceKind) -> Result<(), Rejection> {
+        let (quota, max) = kind.quota();
+        if self.account.resources(kind).count() < max {
+            Ok(())
+        } else {
+            Err(Rejection::limit(quota, max))
+        }
+    }
+
+    fn put_provider(&mut self, new: &NewProvider) -> Result<(), Rejection> {
+        let kind = ResourceKind::SignInProvider;
+        let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        if !new.name.chars().all(is_plain) {
+            return Err(Rejection::invalid(
+                "A provider's name has small letters, digits and hyphens.",
+            ));
+        }
+        let name = validate::name("name", &new.name, 32)?;
+        if self.account.resource(kind, &name).is_none() {
+            self.check_room(kind)?;
+        }
+        let body = Some(Body::SignInProvider(Box::new(new.provider.clone())));
+        self.put_resource(
+            kind,
+            Resource { name, id: new.id.clone(), created: self.time, body, ..Resource::default() },
+        );
+        Ok(())
+    }
+
+    fn revoke(&mut self, user: &str, which: &Revoke, access_key: &str) -> Result<(), Rejection> {
+        let account = self.account;
+        let own = account.sign_in_sessions().find(|session| session.id == access_key);
+        let entity = match &*which.role {
+            "" => user,
+            name => &account.role(name).ok_or_else(|| Rejection::no_such("role", name))?.value.id,
+        };
+        let is_owned = |s: &Session| {
+            if which.is_own {
+                own.is_some_and(|own| own.has_owner_of(s))
+            } else {
+                s.entity == entity
+            }
+        };
+        let ended = self.end_sessions(|s| is_owned(s) && (which.id.is_empty() || s.id == which.id));
+        if ended == 0 && !which.id.is_empty() {
+            return Err(Rejection::no_such("session", &which.id));
+        }
+        Ok(())
+    }
+
+    /// Draws the consequences of a command that has succeeded. Older versions have no record that it touches.
+    pub(super) fn follow_in_sign_in(&mut self, command: &Command) {
+        let account = self.account;
+        match command {
+            Command::ChangePassword(c) => self.password_changed(&c.user, false),
+            Command::ChangeResource(c) if c.kind == ResourceKind::LoginProfile as u32 => {
+                match &c.change {
+                    Some(Change::Update(Resource { body: Some(body), .. }))
+                        if !body.has_new_secret() => {}
+                    _ => self.password_changed(&c.name, true),
+                }
+            }
+            Command::Delete(c) if EntityKind::from_number(c.kind) == Some(EntityKind::User) => {
+                if let Some(entity) = account.person(&c.name).and(account.entity_of(&c.name)) {
+                    self.delete_named(ResourceKind::Person, entity);
+                }
+            }
+            Command::DeactivateMfaDevice(c) if account.factors(&c.user) == 1 => {
+                if let Some((mut person, entity)) =
+                    account.person(&c.user).cloned().zip(account.entity_of(&c.user))
+                {
+                    person.recovery_codes.clear();
+                    self.put_body(entity, Body::Person(Box::new(person)));
+                }
+            }
+            Command::ImportRegion(c) => self.end_quarantined(&c.quarantines),
+            // A lift can overtake the import.
+            Command::LiftQuarantine(c) => self.end_quarantined(&c.quarantines),
+            _ => {}
+        }
+    }
+
+    /// Ends a user's sessions. An administrator's reset also unlocks her.
+    fn password_changed(&mut self, user: &str, is_reset: bool) {
+        let account = self.account;
+        let Some((mut person, entity)) = account.person(user).cloned().zip(account.entity_of(user))
+        else {
+            return;
+        };
+        person.pending.clear();
+        if is_reset {
+            person.lockout = Lockout::default();
+        }
+        self.put_body(entity, Body::Person(Box::new(person)));
+        self.end_sessions(|session| session.entity == entity);
+    }
+
+    fn end_quarantined(&mut self, quarantines: &[Quarantine]) {
+        let (state, account) = (self.account, self.number);
+        self.end_sessions(|s| {
+            let subject = Subject {
+                account,
+                root: s.entity == ROOT_ENTITY,
+                entity: &s.entity,
+                access_key: &s.id,
+                lineage: &[],
+            };
+            quarantines.iter().any(|q| {
+                s.authenticated <= q.until && !state.has_lifted(&q.id) && q.covers(&subject)
+            })
+        });
+    }
+}

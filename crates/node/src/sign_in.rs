@@ -1,0 +1,164 @@
+//! The door at which people sign in.
+//!
+//! Any node draws the pages. A step that checks a secret is carried whole to a voter of the account,
+//! and the account's log gives the verdict. See `docs/sign-in.md`.
+
+mod browser;
+mod factors;
+mod federation;
+mod hashing;
+mod oauth;
+mod passkeys;
+pub(crate) mod passwords;
+pub(crate) mod providers;
+mod recovery;
+mod reply;
+mod request;
+mod tries;
+
+use std::net::IpAddr;
+
+use bytes::Bytes;
+use http::{HeaderValue, request::Parts};
+use tidegate_proto::peer::v1::Door;
+use tidegate_service::{Reason, ServiceError};
+
+pub(crate) use self::{browser::device_name, hashing::Queue, passkeys::check_console_name};
+use self::{
+    reply::{Outcome, Reply, Stop},
+    request::Request,
+};
+use crate::{
+    audit, carrying,
+    console::{Person, Visit},
+    core::Core,
+    operations::{self, Fresh},
+    peer_door::hears,
+};
+
+/// The header in which a voter names the change that it has made.
+const TOKEN: &str = "x-tidegate-token";
+
+async fn route(r: &Request<'_>) -> Outcome {
+    r.core.check_standing()?;
+    r.check_host()?;
+    match (r.parts.method.as_str(), r.parts.uri.path()) {
+        ("GET", "/signin") => tries::first_page(r, ""),
+        ("POST", "/signin") => tries::password(r).await,
+        ("POST", "/signin/code") => tries::code(r).await,
+        ("POST", "/signin/passkey") => tries::passkey(r).await,
+        ("POST", "/signin/password") => tries::new_password(r).await,
+        ("GET", "/signin/sso") => federation::start(r),
+        ("POST", path) if path.starts_with("/saml/") || path.starts_with("/signin/saml/") => {
+            federation::saml(r).await
+        }
+        ("GET" | "POST", path) if path.starts_with("/signin/oidc/") => federation::oidc(r).await,
+        ("GET" | "POST", "/signin/recover") => recovery::complete(r).await,
+        ("POST", "/signout") => browser::sign_out(r).await,
+        ("GET" | "POST", "/me/passkey") => factors::passkey(r).await,
+        ("GET" | "POST", "/me/app") => factors::app(r).await,
+        ("GET" | "POST", "/me/recovery-codes") => factors::recovery_codes(r).await,
+        ("GET" | "POST", "/me/remove") => factors::remove(r).await,
+        ("GET" | "POST", "/me/password") => factors::password(r).await,
+        ("GET" | "POST", "/v1/authorize") => oauth::authorize(r).await,
+        ("POST", "/v1/token") => oauth::token(r).await,
+        ("POST", "/v1/root-recovery") => recovery::order(r).await,
+        _ => Ok(reply::redirect("/signin")),
+    }
+}
+
+async fn answer(request: &Request<'_>) -> Reply {
+    let outcome = Box::pin(route(request)).await;
+    request.finish(outcome.unwrap_or_else(|stop| stop.reply(request)))
+}
+
+/// Answers a visit to one of this door's paths.
+pub(crate) async fn serve(core: &Core, visit: &Visit) -> Option<Reply> {
+    if !matches!(
+        visit.parts.uri.path().split('/').nth(1)?,
+        "signin" | "signout" | "me" | "saml" | "v1"
+    ) {
+        return None;
+    }
+    let mut parts = visit.parts.clone();
+    audit::call::arrive(core, &mut parts, Some(&visit.peer));
+    let request = Request::new(core, &parts, &visit.body, visit.peer.address, core.region.as_str());
+    let (reply, to) = carrying::noting(answer(&request)).await;
+    let Some(to) = to else { return Some(reply) };
+    let carried = Box::pin(carry(&request, to)).await;
+    Some(carried.unwrap_or_else(|error| request.finish(Stop::from(error).reply(&request))))
+}
+
+/// Has a voter answer, and waits until this node has the voter's change.
+async fn carry(r: &Request<'_>, to: carrying::Destination) -> Result<Reply, ServiceError> {
+    let core = r.core;
+    if !core.candidates(to.group).into_iter().any(|voter| hears(core, voter)) {
+        return Err(crate::core::no_quorum(to.group));
+    }
+    let call = carrying::kept(Door::SignIn, r.parts, r.body.clone(), Some(r.address));
+    let reply = carrying::carry(core, to, &call).await?.ok_or_else(carrying::elsewhere)?;
+    let reply = carrying::answered_full(reply)?;
+    if let Some(token) = reply.headers().get(TOKEN).and_then(|token| token.to_str().ok()) {
+        wait_for(core, token).await;
+    }
+    Ok(reply)
+}
+
+/// Waits for a change as long as a call may. The change is made, so a late node is no reason to refuse.
+async fn wait_for(core: &Core, token: &str) {
+    if let Ok(fresh) = Fresh::at_least(core, core::iter::once(token)) {
+        let _late = operations::view(core, &fresh, &[]).await.is_err();
+    }
+}
+
+/// Answers a visit that a node of `region` has brought.
+pub(crate) async fn carried(
+    core: &Core,
+    parts: &Parts,
+    body: &Bytes,
+    address: IpAddr,
+    region: &str,
+) -> Reply {
+    answer(&Request::new(core, parts, body, address, region)).await
+}
+
+/// The person behind a visit, with her renewed cookie if she has acted herself.
+///
+/// # Errors
+/// The way to the sign-in page, or a page that says why this node can't tell.
+pub(crate) async fn person(
+    core: &Core,
+    visit: &Visit,
+    is_active: bool,
+) -> Result<(Person, Option<HeaderValue>), Reply> {
+    let no_body = Bytes::new();
+    let r = Request::new(core, &visit.parts, &no_body, visit.peer.address, core.region.as_str());
+    let signed = browser::signed_in(&r).await.map_err(|stop| stop.reply(&r))?;
+    let person = Person {
+        caller: signed.caller,
+        access_key_id: signed.credentials.access_key_id,
+        secret: signed.credentials.secret,
+        token: signed.token,
+    };
+    let cookie = r.finish(Reply::default()).headers_mut().remove(http::header::SET_COOKIE);
+    Ok((person, cookie.filter(|_| is_active)))
+}
+
+fn invalid(message: impl Into<String>) -> ServiceError {
+    ServiceError::new(Reason::ValidationError, message)
+}
+
+fn denied(message: impl Into<String>) -> ServiceError {
+    ServiceError::new(Reason::AccessDenied, message)
+}
+
+fn busy() -> ServiceError {
+    ServiceError::new(
+        Reason::Overloaded,
+        "Too many people try to sign in now. Try again in a moment.",
+    )
+}
+
+fn internal(error: impl core::fmt::Display) -> ServiceError {
+    ServiceError::new(Reason::Internal, format!("{error}"))
+}

@@ -1,0 +1,165 @@
+//! Checks the passwords of strangers, two at a time. The source with the fewest failed tries is next.
+//!
+//! A try without a hash to check waits in the same queue and holds its turn as long, so the time of an
+//! answer tells nothing about a name.
+
+use std::{
+    collections::BTreeMap,
+    net::{IpAddr, Ipv6Addr},
+    sync::Arc,
+    time::Duration,
+};
+
+use parking_lot::Mutex;
+use tidegate_authn::{Secret, verify_password};
+use tidegate_service::ServiceError;
+use tokio::sync::oneshot;
+
+use super::{busy, passwords::blocking};
+use crate::core::Core;
+
+/// Passwords of strangers that a node hashes at once.
+const CHECKS_MAX: usize = 2;
+/// Tries that wait. Past it the last in the queue is refused.
+const QUEUED_MAX: usize = 64;
+/// Sources whose tries are counted.
+const SOURCES_MAX: usize = 65_536;
+/// A try waits this long. A carrier would bring it again after three seconds.
+const WAIT: Duration = Duration::from_secs(2);
+/// The counts of all sources are halved this often.
+const HALF_LIFE: Duration = Duration::from_mins(5);
+
+/// The origin of a try.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Source {
+    Network(IpAddr),
+    /// The known devices of the user with this account and id.
+    Devices(u64, String),
+}
+
+impl Source {
+    /// One subscriber has a whole /56 of IPv6.
+    pub(super) fn of(address: IpAddr) -> Self {
+        Self::Network(match address {
+            IpAddr::V6(address) => (address & Ipv6Addr::from_bits(!0 << 72)).into(),
+            IpAddr::V4(_) => address,
+        })
+    }
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Queue(Arc<Mutex<State>>);
+
+#[derive(Debug, Default)]
+struct State {
+    running: usize,
+    /// By the failed tries of the source, then by arrival.
+    waiting: BTreeMap<(u32, u64), oneshot::Sender<Turn>>,
+    arrivals: u64,
+    tries: BTreeMap<Source, u32>,
+    halved: Duration,
+    /// The time that the last hash took.
+    last: Option<Duration>,
+}
+
+/// Goes to the next in the queue when it is dropped.
+#[derive(Debug)]
+struct Turn(Arc<Mutex<State>>);
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        let next = state.waiting.pop_first();
+        state.running -= usize::from(next.is_none());
+        drop(state);
+        if let Some((_, next)) = next {
+            // A try that has given up drops the turn again.
+            drop(next.send(Self(Arc::clone(&self.0))));
+        }
+    }
+}
+
+impl Queue {
+    async fn turn(&self, source: &Source, now: Duration) -> Option<Turn> {
+        let (sender, receiver) = oneshot::channel();
+        {
+            let state = &mut *self.0.lock();
+            if now >= state.halved + HALF_LIFE || state.tries.len() >= SOURCES_MAX {
+                state.halved = now;
+                state.tries.values_mut().for_each(|count| *count /= 2);
+                state.tries.retain(|_, count| *count > 0);
+            }
+            let tries = state.tries.entry(source.clone()).or_default();
+            *tries = tries.saturating_add(1);
+            if state.running < CHECKS_MAX {
+                state.running += 1;
+                return Some(Turn(Arc::clone(&self.0)));
+            }
+            state.arrivals += 1;
+            state.waiting.retain(|_, waiter| !waiter.is_closed());
+            state.waiting.insert((*tries, state.arrivals), sender);
+            if state.waiting.len() > QUEUED_MAX {
+                state.waiting.pop_last();
+            }
+        }
+        tokio::time::timeout(WAIT, receiver).await.ok()?.ok()
+    }
+
+    /// True if the password has this hash. The try counts against its source until it is forgiven.
+    pub(super) async fn check(
+        &self,
+        core: &Core,
+        source: &Source,
+        password: &str,
+        hash: Option<String>,
+    ) -> Result<bool, ServiceError> {
+        let turn = self.turn(source, core.platform.monotonic()).await.ok_or_else(busy)?;
+        let Some(hash) = hash else {
+            let last = self.0.lock().last;
+            tokio::time::sleep(last.unwrap_or(Duration::from_millis(30))).await;
+            return Ok(false);
+        };
+        let (password, platform) = (Secret::new(password.to_owned()), Arc::clone(&core.platform));
+        blocking(core, move || {
+            let start = platform.monotonic();
+            let is_right = verify_password(&password, &hash).is_ok();
+            turn.0.lock().last = Some(platform.monotonic().saturating_sub(start));
+            drop(turn);
+            is_right
+        })
+        .await
+    }
+
+    /// Takes back one try of a source: it has led to a session.
+    pub(super) fn forgive(&self, source: &Source) {
+        if let Some(tries) = self.0.lock().tries.get_mut(source) {
+            *tries = tries.saturating_sub(1);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::{future::join_all, poll};
+
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_new_source_passes_a_flood_and_no_turn_is_lost() {
+        let (queue, now) = (Queue::default(), Duration::ZERO);
+        let [bad, good] = [2, 3].map(|last| Source::of([127, 0, 0, last].into()));
+        let mut held = join_all((0..CHECKS_MAX).map(|_| queue.turn(&bad, now))).await;
+        let mut flood: Vec<_> =
+            (0..2 * QUEUED_MAX).map(|_| Box::pin(queue.turn(&bad, now))).collect();
+        for waiter in &mut flood {
+            drop(poll!(waiter));
+        }
+        let mut honest = Box::pin(queue.turn(&good, now));
+        assert!(poll!(&mut honest).is_pending());
+        assert_eq!(queue.0.lock().waiting.len(), QUEUED_MAX);
+        held.pop();
+        assert!(honest.await.is_some());
+        drop((flood, held));
+        assert_eq!(queue.0.lock().running, 0);
+    }
+}
