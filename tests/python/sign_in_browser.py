@@ -49,11 +49,17 @@ class Tour:
         assert all(f"status of {status} " in error for error in self.errors), self.errors
         self.errors.clear()
 
-    def press(self, name: str, **fields: str) -> None:
+    def press(self, name: str, within=None, **fields: str) -> None:
         for field, value in fields.items():
             self.page.fill(f"input[name={field}]:visible", value)
+        within = within or self.page
         with self.page.expect_navigation():
-            self.page.get_by_role("button", name=name).or_(self.page.get_by_role("link", name=name)).first.click()
+            within.get_by_role("button", name=name).or_(within.get_by_role("link", name=name)).first.click()
+
+    def confirm(self, name: str, **fields: str) -> None:
+        """Opens a dialog of the console, and says yes."""
+        self.page.get_by_role("button", name=name).first.click()
+        self.press(name, self.page.locator("dialog:visible"), **fields)
 
     def start(self, *words, **more) -> subprocess.Popen:
         process = subprocess.Popen(words, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **more)
@@ -75,8 +81,7 @@ class Tour:
         self.press("Go on", email=email, password=password)
         self.sees("root")
         self.press("Users")
-        self.press("Make a user")
-        self.press("Make", name="ada", password=PASSWORD)
+        self.confirm("Make a user", UserName="ada", password=PASSWORD)
         self.sees("ada")
         self.press("Sign out")
         self.page.goto(self.stage.url("n4"))
@@ -168,7 +173,7 @@ class Tour:
         self.page.goto(stage.url("n1"))
         self.sees("You are ada", "home")
         for _ in range(3):
-            self.press("End the session")
+            self.confirm("End")
         stage.tidegate("sign-in", "sessions", "--at", "n1", code=1, **own)
 
     def removal(self) -> None:

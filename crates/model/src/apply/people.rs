@@ -99,7 +99,7 @@ impl Step<'_> {
                 return Err(Rejection::exists("Passkey", &new.label));
             }
             SignInChange::AddPasskey(new) => {
-                person.passkeys.push(Passkey { created: self.time, ..new.clone() })
+                person.passkeys.push(Passkey { created: self.time, ..new.clone() });
             }
             SignInChange::RemovePasskey(id) => {
                 person
@@ -118,7 +118,7 @@ impl Step<'_> {
                 ));
             }
             SignInChange::SetRecoveryCodes(codes) => {
-                person.recovery_codes.clone_from(&codes.hashes)
+                person.recovery_codes.clone_from(&codes.hashes);
             }
             SignInChange::SetRootPassword(_) if entity != ROOT_ENTITY => return Err(mismatch()),
             SignInChange::SetRootPassword(hash) => {
@@ -129,7 +129,7 @@ impl Step<'_> {
             SignInChange::Unlock(_) => person.lockout = Lockout::default(),
             SignInChange::Revoke(which) => self.revoke(entity, which, access_key)?,
             SignInChange::SetPci(is_pci) => {
-                self.put_body(account.id().as_str(), Body::SignInRules(Rules { is_pci: *is_pci }))
+                self.put_body(account.id().as_str(), Body::SignInRules(Rules { is_pci: *is_pci }));
             }
             SignInChange::PutProvider(new) => self.put_provider(new)?,
             SignInChange::DeleteProvider(name) => {

@@ -310,7 +310,7 @@ pub(super) async fn password(r: &Request<'_>) -> Outcome {
     }
     match open.filter(|_| is_waiting) {
         Some(who) => {
-            audit::sign_in::waits(r.core, r.record(), who.identity(), &who.state, &who.user)
+            audit::sign_in::waits(r.core, r.record(), who.identity(), &who.state, &who.user);
         }
         None => record_failure(r, account, found.as_ref(), open.is_some()),
     }

@@ -70,6 +70,16 @@ fn code_in(query: &[u8], state: &str) -> Option<String> {
     (fields.get("state")? == state).then(|| fields.remove("code").unwrap_or_default())
 }
 
+fn from_terminal(state: &str) -> Result<String, Failure> {
+    eprint!("Paste the code that it shows: ");
+    let line = io::stdin().lines().next().transpose()?.unwrap_or_default();
+    Ok(STANDARD
+        .decode(line.trim())
+        .ok()
+        .and_then(|query| code_in(&query, state))
+        .ok_or("that is not the code of this sign-in")?)
+}
+
 async fn from_browser(listener: TcpListener, url: &Url, state: String) -> Result<String, Failure> {
     let opener = std::env::var("BROWSER")
         .unwrap_or_else(|_| if cfg!(target_os = "macos") { "open" } else { "xdg-open" }.to_owned());
@@ -130,13 +140,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failu
     )?;
     eprintln!("Sign in with your browser:\n\n{url}\n");
     let code = if args.remote {
-        eprint!("Paste the code that it shows: ");
-        let line = io::stdin().lines().next().transpose()?.unwrap_or_default();
-        STANDARD
-            .decode(line.trim())
-            .ok()
-            .and_then(|query| code_in(&query, &state))
-            .ok_or("that is not the code of this sign-in")?
+        from_terminal(&state)?
     } else {
         from_browser(listener, &url, state).await?
     };
