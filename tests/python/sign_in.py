@@ -186,9 +186,10 @@ def a_session_ends_when_idle_and_after_twelve_hours(stage):
 @test
 def an_ended_session_is_gone_everywhere(stage):
     def quarantine(_):
-        made = stage.tidegate("quarantine", "add", f"arn:aws:iam::{ACCOUNT}:user/ned", "--reason", "test", "--at", "n1", "--wait")
+        made = stage.tidegate("quarantine", "add", f"arn:aws:iam::{ACCOUNT}:user/ned", "--reason", "test", "--at", "n1")
         assert not Browser(stage).gets_in("ned")
-        stage.tidegate("quarantine", "lift", re.search(r"q-\w+", made.stdout)[0], "--at", "n1", "--wait")
+        stage.tidegate("quarantine", "lift", re.search(r"q-\w+", made.stdout)[0], "--at", "n1")
+        stage.advance(1)
 
     stage.user("ned", "iam:ChangePassword")
     for end in (
