@@ -7,7 +7,7 @@ use crate::{
     frame::Page,
     kind::Kind,
     node::Refusal,
-    pages::{credentials, development, quarantine},
+    pages::{credentials, development, people, quarantine},
     request::link,
     visit::Visit,
     xml::Xml,
@@ -35,6 +35,7 @@ const OPERATIONS: &[&str] = &[
     "CreateLoginProfile",
     "UpdateLoginProfile",
     "DeleteLoginProfile",
+    "DeactivateMFADevice",
     "CreatePolicyVersion",
     "SetDefaultPolicyVersion",
     "DeletePolicyVersion",
@@ -70,6 +71,9 @@ pub(crate) async fn carry_out(visit: &Visit<'_>) -> Result<Outcome, Refusal> {
         "Quarantine" => quarantine::begin(visit).await,
         "LiftQuarantine" => quarantine::lift(visit).await,
         "VoidSessions" => quarantine::void_sessions(visit).await,
+        own @ ("RevokeSessions" | "UnlockUser" | "CancelRootRecovery") => {
+            people::carry_out(visit, own).await
+        }
         order if visit.request.path == "/development" => development::carry_out(visit, order).await,
         operation => of_iam(visit, operation).await,
     }
@@ -147,6 +151,14 @@ async fn equip_user(visit: &Visit<'_>, mut token: String) -> Result<String, Refu
                 visit.change("AttachUserPolicy", &[("UserName", name), ("PolicyArn", &arn)]).await,
             ));
         }
+    }
+    if form.has("may_keep_factors") {
+        let input = [
+            ("UserName", name),
+            ("PolicyName", "OwnSignIn"),
+            ("PolicyDocument", people::OWN_SIGN_IN),
+        ];
+        steps.push(("OwnSignIn", visit.change("PutUserPolicy", &input).await));
     }
     let mut lacks = Vec::new();
     for (thing, step) in steps {

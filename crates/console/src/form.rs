@@ -87,7 +87,7 @@ impl Form {
         Self::new(operation, &format!("iam:{operation}"), label)
     }
 
-    /// A form for any other operation that `changes::carry_out` knows.
+    /// A form for any other operation that `changes::carry_out` knows. An empty permission: it needs none.
     pub(crate) fn new(operation: &str, permission: &str, label: &str) -> Self {
         Self {
             operation: operation.to_owned(),
@@ -153,8 +153,8 @@ impl Form {
         if self.permission.strip_prefix("iam:") == Some(&self.operation) {
             self.commands.insert(0, self.aws_command());
         }
-        let is_offered =
-            visit.node.offer(&self.permission, self.resource.as_deref()) != Offer::Refused;
+        let is_offered = self.permission.is_empty()
+            || visit.node.offer(&self.permission, self.resource.as_deref()) != Offer::Refused;
         Html::of(&Drawn {
             form: self,
             id: visit.next_id(),

@@ -33,6 +33,7 @@ mod words;
 // Pages, and the changes that their forms make.
 mod changes;
 mod pages;
+pub mod sign_in;
 
 pub use assets::{Asset, CONTENT_SECURITY_POLICY, asset, asset_path};
 pub use request::{Reply, Request};

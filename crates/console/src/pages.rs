@@ -7,6 +7,7 @@ pub(crate) mod map;
 pub(crate) mod credentials;
 pub(crate) mod entity;
 pub(crate) mod list;
+pub(crate) mod people;
 pub(crate) mod quarantine;
 pub(crate) mod suggestions;
 

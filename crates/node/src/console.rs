@@ -38,7 +38,7 @@ const FORM_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Pages that are drawn for one account at a time.
 const PAGES_AT_ONCE_MAX: usize = 64;
 /// Identity providers and the AWS CLI post to these paths. Their proof is in the body.
-const FOREIGN_POSTS: [&str; 2] = ["/saml", "/v1/token"];
+const FOREIGN_POSTS: [&str; 2] = ["/saml/", "/v1/token"];
 /// The script sends this header with requests that the person has not asked for.
 const PASSIVE: &str = "x-tidegate-passive";
 /// Every answer has these headers. With `no-referrer`, forms would send `Origin: null`.
@@ -193,7 +193,8 @@ fn misdirected(core: &Core, parts: &Parts, peer: &PeerIdentity) -> Option<Answer
             .then(|| see_other(format!("{}/{}", settings.url, path.trim_start_matches('/'))));
     }
     let is_from_here = parts.headers.get(header::ORIGIN).is_some_and(|origin| *origin == called);
-    let is_taken = (is_own && is_from_here) || FOREIGN_POSTS.contains(&parts.uri.path());
+    let is_taken = (is_own && is_from_here)
+        || FOREIGN_POSTS.iter().any(|path| parts.uri.path().starts_with(path));
     (!is_taken).then(|| plain(StatusCode::FORBIDDEN, "This form does not come from the console."))
 }
 

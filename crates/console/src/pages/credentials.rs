@@ -114,7 +114,7 @@ pub(crate) async fn password(visit: &Visit<'_>, user: &str, arn: &str) -> Html {
             );
         }
         Err(refusal) if refusal.status() == 404 => {
-            section.actions.push(setting("CreateLoginProfile", "Set a password"))
+            section.actions.push(setting("CreateLoginProfile", "Set a password"));
         }
         Err(refusal) => section.notes.push(refusal.message),
     }

@@ -3,7 +3,7 @@
 use tidegate_model::region::access_cell;
 use tidegate_policy::catalogue;
 
-use super::{credentials, quarantine};
+use super::{credentials, people, quarantine};
 use crate::{
     code,
     form::{Field, Form, Input},
@@ -34,6 +34,8 @@ pub(crate) async fn user(visit: &Visit<'_>) -> Result<Page, Refusal> {
         user.groups().await,
         credentials::keys(visit, user.name(), user.arn()).await,
         credentials::password(visit, user.name(), user.arn()).await,
+        people::factors(visit, user.name(), user.arn()).await,
+        people::sessions(visit, Kind::User, user.name(), user.arn()).await,
         user.last_use().await,
     ];
     Ok(user.page(sections).await)
@@ -47,8 +49,13 @@ pub(crate) async fn group(visit: &Visit<'_>) -> Result<Page, Refusal> {
 
 pub(crate) async fn role(visit: &Visit<'_>) -> Result<Page, Refusal> {
     let role = Entity::get(visit, Kind::Role).await?;
-    let sections =
-        vec![role.trust(), role.policies().await, role.last_use().await, role.assumptions().await];
+    let sections = vec![
+        role.trust(),
+        role.policies().await,
+        people::sessions(visit, Kind::Role, role.name(), role.arn()).await,
+        role.last_use().await,
+        role.assumptions().await,
+    ];
     Ok(role.page(sections).await)
 }
 

@@ -3,7 +3,7 @@
 use askama::Template;
 use tidegate_policy::PrincipalKind;
 
-use super::credentials;
+use super::{credentials, people};
 use crate::{
     command::Command,
     frame::{Page, Sheet},
@@ -39,11 +39,13 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     let mut starts = Section::new("Start here");
     starts.rows =
         STARTS.map(|(path, label, text)| Row::new(label, text).linked(path.to_owned())).into();
-    let mut sections = vec![identity.draw(), starts.draw()];
+    let mut sections = vec![identity.draw()];
+    sections.extend(people::own(visit).await);
     if principal.kind != PrincipalKind::AssumedRole {
         let user = principal.username.as_deref().unwrap_or_default();
         sections.push(credentials::keys(visit, user, &principal.arn).await);
     }
+    sections.push(starts.draw());
     let lead = match principal.kind {
         PrincipalKind::Root => {
             "No policy limits the root user. For daily work, make a user.".to_owned()

@@ -278,5 +278,10 @@ fn new_user(visit: &Visit<'_>) -> Form {
         let attach = command("AttachUserPolicy").value("--policy-arn ", &policy_arn(visit, policy));
         form = form.field(Field::ticked(field, label)).command(attach.only_with(field));
     }
-    form
+    let document: String = super::people::OWN_SIGN_IN.split_whitespace().collect();
+    let put = command("PutUserPolicy")
+        .words("--policy-name OwnSignIn")
+        .value("--policy-document ", &document);
+    form.field(Field::ticked("may_keep_factors", "May change own password and second factors"))
+        .command(put.only_with("may_keep_factors"))
 }

@@ -19,6 +19,9 @@ pub struct Console {
     pub certificate: Option<PathBuf>,
     /// PEM file of its private key.
     pub key: Option<PathBuf>,
+    /// Host names that the console had before. Their passkeys are given up.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub former_names: Vec<String>,
 }
 
 fn is_localhost(origin: &str) -> bool {
