@@ -6,7 +6,7 @@
 //   data-result   while the person types
 
 const TYPING_PAUSE_MS = 150;
-const EDITING_PAUSE_MS = 500;
+const EDITING_PAUSE_MS = 700;
 const ANSWER_WAIT_MS = 30000;
 const TRAVEL_MS = 2500;
 const TRAY_MS = 7000;
@@ -24,7 +24,7 @@ class SignedOut extends Error {}
 
 // XMLHttpRequest parses a document itself, so no string becomes markup here and Trusted Types can
 // forbid that altogether. A passive request does not keep the session alive.
-function load(address, { form, passive } = {}) {
+function load(address, { form, passive, signal } = {}) {
   return new Promise((resolve, reject) => {
     const request = new XMLHttpRequest();
     request.open(form ? 'POST' : 'GET', address);
@@ -36,6 +36,7 @@ function load(address, { form, passive } = {}) {
       else if (!one('#seen', request.response)) reject(new SignedOut());
       else resolve(request.response);
     };
+    signal?.addEventListener('abort', () => request.abort());
     request.send(form);
   });
 }
@@ -63,15 +64,18 @@ function warn(error) {
   for (const age of all('[data-age]')) age.textContent = 'age unknown';
 }
 
-// Asks after each pause in typing. Drops an answer that later typing has overtaken.
+// Asks after each pause in typing. Later typing gives the question up.
 function whileTyping(element, pause, ask, show) {
-  let latest = 0;
+  let latest;
   element.addEventListener('input', async () => {
-    const turn = ++latest;
+    latest?.abort();
+    latest = new AbortController();
+    const { signal } = latest;
     element.ariaBusy = 'true';
     await sleep(pause);
-    const page = turn === latest && await ask().catch(warn);
-    if (!page || turn !== latest) return;
+    if (signal.aborted) return;
+    const page = await ask(signal).catch((error) => signal.aborted || warn(error));
+    if (!page || signal.aborted) return;
     show(page);
     element.ariaBusy = null;
   });
@@ -152,11 +156,17 @@ function layOutEditor() {
 }
 
 function startEditor(form) {
-  const check = (button) => load(location.href, { form: fieldsOf(form, button) });
+  const check = (signal, button) => load(location.href, { form: fieldsOf(form, button), signal });
   const show = (page) => {
     swap(page, '[data-result]');
     layOutEditor();
   };
+  // Findings are quick, and must not wait for the comparison.
+  const lint = (signal) => load(location.href, { form: `${fieldsOf(form)}&findings_only=1`, signal });
+  whileTyping(one('#draft'), TYPING_PAUSE_MS, lint, (page) => {
+    swap(page, '#findings');
+    layOutEditor();
+  });
   whileTyping(form, EDITING_PAUSE_MS, check, show);
   form.addEventListener('input', layOutEditor);
   form.addEventListener('submit', async (event) => {
@@ -164,7 +174,7 @@ function startEditor(form) {
     event.preventDefault();
     const draft = one('#draft');
     const sent = draft.value;
-    const page = await check(event.submitter).catch(warn);
+    const page = await check(null, event.submitter).catch(warn);
     if (!page || draft.value !== sent) return;
     draft.value = one('#draft', page).value;
     draft.focus();
@@ -204,7 +214,7 @@ function travel() {
 
 const following = {
   stamp: document.body.dataset.stamp,
-  looksLeft: one('#tray p') || one('#map') ? LOOKS_AFTER_CHANGE : 0,
+  looksLeft: one('#tray p, #map, .reach .stale') ? LOOKS_AFTER_CHANGE : 0,
   looksInRow: 0,
   lastLook: 0,
 };

@@ -45,6 +45,8 @@ const SENTENCES: &[(&str, &str)] = &[
     ("UpdateAssumeRolePolicy", "changed who may use {roleName}"),
     ("Quarantine", "quarantined {it}"),
     ("LiftQuarantine", "lifted the quarantine of {it}"),
+    ("RevokeSessions", "ended sessions of {it}"),
+    ("UnlockUser", "unlocked {it}"),
     ("VoidSessions", "ended the sessions of {it}"),
 ];
 
@@ -58,7 +60,7 @@ pub(crate) struct Event {
 
 /// A page of events, the newest first.
 #[derive(Default)]
-pub(crate) struct Events {
+pub(crate) struct Found {
     pub(crate) events: Vec<Event>,
     pub(crate) next: String,
     /// The nodes whose latest events may be missing.
@@ -162,6 +164,7 @@ impl Event {
             match word.strip_prefix('{').and_then(|w| w.strip_suffix('}')) {
                 None => word,
                 Some("kind") => kind.word(),
+                Some("it") if self.target().is_empty() => who,
                 Some("it") => self.target(),
                 Some(parameter) => short(self.get(&format!("/requestParameters/{parameter}"))),
             }
@@ -185,7 +188,7 @@ pub(crate) fn having(attributes: &[(&str, &str)], page_size: u32) -> LookupEvent
 pub(crate) async fn search(
     visit: &Visit<'_>,
     request: LookupEventsRequest,
-) -> Result<Events, Refusal> {
+) -> Result<Found, Refusal> {
     visit.require("cloudtrail:LookupEvents", "*")?;
     let answer: LookupEventsResponse =
         visit.grpc("/tidegate.audit.v1.AuditService/LookupEvents", &request).await?;
@@ -193,7 +196,7 @@ pub(crate) async fn search(
         record: serde_json::from_str(&event.record).unwrap_or_default(),
         is_distrusted: event.distrusted,
     });
-    Ok(Events {
+    Ok(Found {
         events: events.collect(),
         next: answer.next_page_token,
         gaps: answer.gaps.iter().map(|gap| format!("{} in {}", gap.node, gap.region)).collect(),
@@ -209,13 +212,27 @@ pub(crate) async fn by_id(visit: &Visit<'_>, id: &str) -> Result<Event, Refusal>
 
 /// The latest changes of an entity, or with an empty ARN those of the whole account.
 pub(crate) async fn changes(visit: &Visit<'_>, arn: &str) -> Result<Vec<Event>, Refusal> {
-    let found = search(visit, having(&[("ReadOnly", "false"), ("ResourceName", arn)], 50)).await?;
+    let mut found =
+        search(visit, having(&[("ReadOnly", "false"), ("ResourceName", arn)], 50)).await?;
     let is_change = |event: &Event| {
         event.error().is_empty()
             && (event.get("/eventSource").starts_with("iam.")
                 || SENTENCES.iter().any(|(name, _)| *name == event.name()))
     };
-    Ok(found.events.into_iter().filter(is_change).take(TIMELINE_MAX).collect())
+    found.events.retain(is_change);
+    // Sign-ins count as writes, and may have filled the page.
+    if found.events.len() < TIMELINE_MAX && !found.next.is_empty() {
+        let of_iam =
+            [("ReadOnly", "false"), ("ResourceName", arn), ("EventSource", "iam.amazonaws.com")];
+        let mut more = search(visit, having(&of_iam, 50)).await?.events;
+        more.retain(|event| {
+            is_change(event) && found.events.iter().all(|e| e.record != event.record)
+        });
+        found.events.extend(more);
+        found.events.sort_by_key(|event| core::cmp::Reverse(event.time()));
+    }
+    found.events.truncate(TIMELINE_MAX);
+    Ok(found.events)
 }
 
 #[derive(Template)]

@@ -45,7 +45,9 @@ pub use account::{
     percent_decoded,
 };
 pub use caller::{Caller, CallerKind};
-pub use compare::{Change, Comparison, Difference, Limit, Scope, alone, compare, compare_accounts};
+pub use compare::{
+    Change, Comparison, Difference, Limit, Scope, alone, compare, compare_accounts, compare_while,
+};
 pub use external::{External, ExternalAccess, Zone, external_access};
 pub use formula::{Formula, Literal};
 pub use known::Open;

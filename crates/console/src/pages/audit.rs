@@ -13,7 +13,7 @@ use crate::{
     node::Refusal,
     request::link,
     section::{Link, Row, Section},
-    trail::{self, Event, Events, text},
+    trail::{self, Event, Found, text},
     visit::Visit,
     words,
 };
@@ -37,7 +37,7 @@ const KINDS: [(&str, &str, (&str, &str)); 4] = [
 #[template(path = "audit.html")]
 struct Search<'a> {
     visit: &'a Visit<'a>,
-    found: Events,
+    found: Found,
     command: Command,
 }
 

@@ -103,7 +103,7 @@ async fn examine(
         }
         _ => true,
     });
-    findings.sort_by_key(|finding| core::cmp::Reverse(finding.level));
+    findings.sort_by_key(|finding| (core::cmp::Reverse(finding.level), finding.check));
     (samples, findings)
 }
 
@@ -116,13 +116,11 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     visit.require("tidegate:DescribeNode", "*")?;
     let (samples, findings) = examine(visit, &cluster).await;
     let mut troubles = Section::new("Findings");
-    for finding in findings.iter().filter(|finding| finding.level != Level::Ok) {
-        let row = Row::new(
-            format!("{}: {}", finding.about, finding.check),
-            format!("{}. What to do: {}.", finding.means, finding.advice).replace('`', ""),
-        );
-        troubles.rows.push(row.warning_if(finding.level == Level::Bad, "Bad:"));
-    }
+    let unwell: Vec<&Finding> = findings.iter().filter(|f| f.level != Level::Ok).collect();
+    troubles.rows = unwell
+        .chunk_by(|a, b| (a.check, &a.means) == (b.check, &b.means))
+        .filter_map(trouble)
+        .collect();
     troubles.body = Html::of(&Command::new("tidegate doctor --all"));
     let heading = match findings.first().map(|finding| finding.level) {
         Some(Level::Ok) => "The cluster is well",
@@ -131,7 +129,7 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     };
     let lead = format!(
         "{} of {} passed, on {} of {}.",
-        findings.len() - troubles.rows.len(),
+        findings.len() - unwell.len(),
         count(findings.len(), "check"),
         samples.len(),
         count(cluster.nodes.len(), "node")
@@ -142,8 +140,17 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
         nodes(visit, &samples),
         groups(&cluster, &samples),
         certificates(&findings),
+        backups(visit, &samples),
     ];
     Ok(Sheet { heading: heading.to_owned(), lead, sections, ..Sheet::default() }.into())
+}
+
+/// One row for findings that say the same of several nodes or groups.
+fn trouble(alike: &[&Finding]) -> Option<Row> {
+    let Finding { level, check, means, advice, .. } = alike.first()?;
+    let about = alike.iter().map(|finding| finding.about.as_str()).collect::<Vec<_>>().join(", ");
+    let text = format!("{about}: {means}. What to do: {advice}.").replace('`', "");
+    Some(Row::new(*check, text).warning_if(*level == Level::Bad, "Bad."))
 }
 
 async fn alarms(visit: &Visit<'_>) -> Html {
@@ -223,4 +230,16 @@ fn certificates(findings: &[Finding]) -> Html {
         })
         .collect();
     section.draw_or("No node has told of one.")
+}
+
+fn backups(visit: &Visit<'_>, samples: &[Sample]) -> Html {
+    let mut section = Section::new("Backups");
+    for sample in samples {
+        if let Some(time) = sample.own.node.last_backup.map(read_timestamp) {
+            let ago = words::ago(time, visit.node.machine_time());
+            section.rows.push(Row::new(&sample.name, format!("Gave a backup {ago}.")));
+        }
+    }
+    section.body = Html::of(&Command::new("tidegate backup create --to backups"));
+    section.draw_or("None of the nodes that answered has ever given one.")
 }

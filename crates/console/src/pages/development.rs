@@ -144,7 +144,7 @@ async fn clock_rows(visit: &Visit<'_>) -> Result<Vec<Row>, Refusal> {
     let advance = form("AdvanceClock", "Move it forward")
         .asking(
             "Move the clock forward?",
-            "It never goes back. Sessions end by it, so you may have to sign in again.",
+            "It never goes back. A step of 15 minutes or more signs everybody out, you too.",
         )
         .field(Field::choice("time", "By", &STEPS.map(|(word, _)| word)))
         .command(command.clone().field("--advance ", "time", "5min"));

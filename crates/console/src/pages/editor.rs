@@ -1,12 +1,13 @@
 //! The editor of managed, inline and trust policies: findings beside the lines, and the effect of
 //! the draft before it is saved.
 
+mod comparison;
 mod impact;
 mod target;
 mod usage;
 
 use askama::Template;
-use tidegate_model::DOCUMENT_BYTES_MAX;
+use tidegate_model::{DOCUMENT_BYTES_MAX, ROLE_INLINE_MAX};
 use tidegate_policy::{Finding, LintLevel, PolicyKind, lint_text};
 
 use self::{impact::Impact, target::Target};
@@ -54,6 +55,12 @@ fn remedy(finding: &Finding) -> Option<String> {
     })
 }
 
+/// True if no kind of policy may be this long. Such a text is not worth the work of a check.
+fn is_too_long(draft: &str) -> bool {
+    draft.len() > DOCUMENT_BYTES_MAX
+        || draft.chars().filter(|c| !c.is_whitespace()).count() > ROLE_INLINE_MAX
+}
+
 /// Applies the named fix, and gives the text with its findings.
 fn checked(mut draft: String, kind: PolicyKind, fix: &str) -> (String, Vec<Finding>) {
     let mut findings = lint_text(&draft, kind);
@@ -72,13 +79,17 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     let saved = code::readable(&target.text);
     let posted = visit.request.form.iter().find(|(name, _)| *name == target.text_field);
     let draft = posted.map_or_else(|| saved.clone(), |(_, text)| text.to_owned());
+    let may_save = visit.node.offer(&format!("iam:{}", target.operation), target.arn.as_deref())
+        != Offer::Refused;
     let (kind, fix) = (target.kind(), visit.posted("fix").to_owned());
-    let (draft, findings, impact) = if draft.len() > DOCUMENT_BYTES_MAX {
+    let (draft, findings, impact) = if is_too_long(&draft) {
         (draft, Vec::new(), Impact::unknown("The text is too long for a policy."))
     } else {
         let (draft, findings) = visit.compute(move || checked(draft, kind, &fix)).await?;
         let impact = if draft == saved && target.name_field.is_none() {
             Impact::nobody("Nothing is changed yet.")
+        } else if !may_save || visit.request.form.has("findings_only") {
+            Impact::unknown("Only a draft that you may save is compared.")
         } else {
             Impact::of(visit, &target, &draft)
                 .await
@@ -86,8 +97,6 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
         };
         (draft, findings, impact)
     };
-    let may_save = visit.node.offer(&format!("iam:{}", target.operation), target.arn.as_deref())
-        != Offer::Refused;
     let editor = Editor { visit, target, draft, findings, impact, may_save };
     Ok(Page::new(&editor.target.heading, &editor))
 }

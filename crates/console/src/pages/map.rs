@@ -90,10 +90,9 @@ struct Map<'a> {
     timeline: Html,
 }
 
-/// The nodes that may have measured a change. Only a group's leader does.
+/// The nodes that may have measured a change: each voter may have led the group at that time.
 fn measurers(pulse: &Pulse) -> impl Iterator<Item = At> {
-    let heard = pulse.members.iter().filter(|m| m.is_voter && m.silent.is_none());
-    heard.filter(|m| pulse.leader.is_none_or(|leader| leader == m.node)).map(|m| At::Node(m.node))
+    pulse.members.iter().filter(|m| m.is_voter && m.silent.is_none()).map(|m| At::Node(m.node))
 }
 
 async fn arrivals(visit: &Visit<'_>, token: &str) -> Times {
@@ -105,10 +104,24 @@ async fn arrivals(visit: &Visit<'_>, token: &str) -> Times {
         scope: None,
         timeout: Some(prost_types::Duration::default()),
     };
-    let asked = measurers(&visit.pulse)
-        .map(|at| visit.stream::<pb::WaitForPropagationResponse>(at, WAIT, &request));
-    let answers = join_all(asked).await.into_iter().flatten().flatten();
+    if let Some(leader) = visit.pulse.leader.filter(|_| !visit.pulse.is_old()) {
+        let times = measured(visit, At::Node(leader), &request).await;
+        if !times.is_empty() {
+            return times;
+        }
+    }
+    join_all(measurers(&visit.pulse).map(|at| measured(visit, at, &request)))
+        .await
+        .into_iter()
+        .flatten()
+        .collect()
+}
+
+async fn measured(visit: &Visit<'_>, at: At, request: &pb::WaitForPropagationRequest) -> Times {
+    let answers: Vec<pb::WaitForPropagationResponse> =
+        visit.stream(at, WAIT, request).await.unwrap_or_default();
     answers
+        .into_iter()
         .filter_map(|answer| match answer.event? {
             Event::Arrival(arrival) => Some((arrival.node, read_duration(arrival.estimate)?)),
             Event::Finished(_) => None,

@@ -7,7 +7,7 @@ use askama::Template;
 use tidegate_policy::{
     CompiledPolicy, Context, Effect, PolicyDocument, PolicyKind, PolicySource, StatementEffect,
     StatementRef, catalogue,
-    explain::{Change, NearMiss},
+    explain::{Change, Compared, Edit, NearMiss},
 };
 use tidegate_service::Question;
 
@@ -66,7 +66,7 @@ struct Evidence {
 
 struct Remedy {
     sentence: String,
-    /// The text of the policy to add, where the change adds one.
+    /// The statement to add, where the change adds one.
     text: Html,
 }
 
@@ -250,7 +250,17 @@ fn nearest_allow(explained: &Explained) -> Option<&NearMiss> {
 
 fn named(statement: &StatementRef) -> String {
     let name = statement.sid().map_or_else(|| (statement.index + 1).to_string(), str::to_owned);
-    format!("Statement {name} of {}", short(&statement.policy.source().to_string()))
+    format!("Statement {name} of “{}”", short(&statement.policy.source().to_string()))
+}
+
+/// Says why an element of a statement does not cover the request.
+fn shortfall(failed: &Compared) -> String {
+    let wanted = several(failed.resolved.as_ref().unwrap_or(&failed.wanted));
+    match &failed.condition {
+        Some(condition) => format!("only if {condition} {wanted}"),
+        None if failed.negated => format!("not for {wanted}"),
+        None => format!("only for {wanted}"),
+    }
 }
 
 fn reason(explained: &Explained, resource: &str) -> String {
@@ -270,12 +280,13 @@ fn reason(explained: &Explained, resource: &str) -> String {
             let kind =
                 decision.policy_type.map_or_else(|| "policy".to_owned(), |kind| kind.to_string());
             let nearly = nearest_allow(explained).and_then(|miss| {
-                Some(format!(" {} would, but {}.", named(&miss.statement), miss.failures.first()?))
+                Some(format!(
+                    " {} would, but {}.",
+                    named(&miss.statement),
+                    shortfall(miss.failures.first()?)
+                ))
             });
-            format!(
-                "No {kind} allows it on {resource}.{}",
-                nearly.unwrap_or_default().replace('`', "")
-            )
+            format!("No {kind} allows it on {resource}.{}", nearly.unwrap_or_default())
         }
     }
 }
@@ -333,8 +344,8 @@ fn remedy(change: &Change) -> Remedy {
     if let Change::Policy(change) = &mut change {
         // The place counts in the stored text, and the page may show an indented one.
         change.place = None;
-        if let (None, Some(document)) = (&change.source, &change.document) {
-            text = code::listing(&code::readable(document), |_| false);
+        if let Edit::AddStatement(statement) = &change.edit {
+            text = code::listing(&statement.to_json(), |_| false);
         }
     }
     Remedy { sentence: change.to_string().replace('`', ""), text }

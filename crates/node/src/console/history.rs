@@ -3,10 +3,11 @@
 //! Nobody can ask a region that is cut off. But gossip has told its position, and the state at that
 //! position gives its answers. States share their memory, and go once every node has passed them.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use tidegate_model::GroupState;
+use tidegate_policy::AccountId;
 use tidegate_replica::{GroupId, Origin};
 
 use super::pulse::gossip_status;
@@ -28,9 +29,18 @@ struct Kept {
 pub(super) struct History(Mutex<BTreeMap<Origin, BTreeMap<u64, Kept>>>);
 
 impl History {
-    /// The state of a group at exactly this position.
-    pub(super) fn state_at(&self, origin: Origin, position: u64) -> Option<GroupState> {
-        Some(self.0.lock().get(&origin)?.get(&position)?.state.clone())
+    /// A state of a group in which an account is as it was at this position.
+    pub(super) fn state_at(
+        &self,
+        origin: Origin,
+        position: u64,
+        account: AccountId,
+    ) -> Option<GroupState> {
+        let all = self.0.lock();
+        let states = all.get(&origin)?;
+        let before = &states.range(..=position).next_back()?.1.state;
+        let after = &states.range(position..).next()?.1.state;
+        Arc::ptr_eq(before.account(account)?, after.account(account)?).then(|| before.clone())
     }
 
     /// A monotonic time at which this node had not passed a position yet.

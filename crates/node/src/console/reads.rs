@@ -141,7 +141,7 @@ impl Agent<'_> {
         self.recorded(("tidegate", "Explain"), read).await
     }
 
-    /// Asks the policies as they were at an earlier position. `None`: that state is not kept.
+    /// Asks the policies as they were at an earlier position. `None`: the answer is not known.
     fn was_allowed(
         &self,
         view: &View,
@@ -150,7 +150,8 @@ impl Agent<'_> {
         position: u64,
     ) -> Option<bool> {
         let (now, mut earlier) = (self.core.platform.wall(), view.clone());
-        let state = self.door.history.state_at(view.origin(caller.group), position)?;
+        let state =
+            self.door.history.state_at(view.origin(caller.group), position, caller.account)?;
         earlier.groups.insert(caller.group.0, state);
         let mut caller = Caller { witness: None, ..caller.clone() };
         if *question.principal == *caller.resolved.principal.arn {
@@ -158,7 +159,11 @@ impl Agent<'_> {
             caller.resolved = caller.state.resolve(&caller.reference, now.0).ok()?;
         }
         match explain_question(&earlier, &caller, question, now) {
-            Ok((_, explanation)) => Some(explanation.decision.is_allowed()),
+            Ok((answered, explanation)) => {
+                let is_allowed = explanation.decision.is_allowed();
+                // That node may or may not have heard of the quarantine, or of its end.
+                (!is_allowed || answered.quarantine.is_none()).then_some(is_allowed)
+            }
             Err(error) => (error.reason == Reason::NoSuchEntity).then_some(false),
         }
     }

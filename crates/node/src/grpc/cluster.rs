@@ -214,6 +214,7 @@ fn own_health(core: &Core) -> DescribeNodeResponse {
     let (model, seed, frozen) = core.gate.setting();
     let (certificate, authority) = core.own.expires;
     let (fenced, mended) = core.fences.all();
+    let seconds = core.metrics.last_backup.get();
     DescribeNodeResponse {
         node: core.me.to_string(),
         region: core.region.to_string(),
@@ -221,6 +222,7 @@ fn own_health(core: &Core) -> DescribeNodeResponse {
         build: if cfg!(debug_assertions) { "debug" } else { "release" }.to_owned(),
         uptime: Some(wire::duration(core.platform.monotonic().saturating_sub(core.own.started))),
         now: Some(wire::timestamp(core.platform.real_wall())),
+        last_backup: (seconds > 0).then_some(prost_types::Timestamp { seconds, nanos: 0 }),
         certificate_expires: certificate.map(wire::timestamp),
         authority_expires: authority.map(wire::timestamp),
         disk_available: core.own.engine.available_bytes(),
@@ -454,6 +456,7 @@ impl ClusterHandler {
             fenced: Vec::new(),
             forks: Vec::new(),
             mended: 0,
+            last_backup: None,
             ..health
         }))
     }

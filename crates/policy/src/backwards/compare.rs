@@ -124,6 +124,17 @@ const PAIRS_MAX: usize = 20_000;
 
 /// Compares two versions.
 pub fn compare(old: &PolicySet, new: &PolicySet, scope: &Scope) -> Comparison {
+    compare_while(old, new, scope, &|| true)
+}
+
+/// The same for a caller who can't wait for long. Once `goes_on` returns false, the comparison ends
+/// with what it has found and with [`Limit::Pairs`].
+pub fn compare_while(
+    old: &PolicySet,
+    new: &PolicySet,
+    scope: &Scope,
+    goes_on: &dyn Fn() -> bool,
+) -> Comparison {
     let mut documents = Documents::default();
     documents.read(old);
     documents.read(new);
@@ -131,8 +142,16 @@ pub fn compare(old: &PolicySet, new: &PolicySet, scope: &Scope) -> Comparison {
     let changed = changed(&documents, old, new);
     let mut found = Comparison::default();
     let broken_off = Cell::new(0);
-    let comparer =
-        Comparer { old, new, scope, documents: &documents, statements, changed, broken_off };
+    let comparer = Comparer {
+        old,
+        new,
+        scope,
+        documents: &documents,
+        statements,
+        changed,
+        broken_off,
+        goes_on,
+    };
     comparer.run(&mut found);
     found.differences.sort_by_key(|difference| difference.change);
     found
@@ -223,6 +242,7 @@ struct Comparer<'a> {
     changed: Option<Vec<StatementRef>>,
     /// Searches that were broken off.
     broken_off: Cell<usize>,
+    goes_on: &'a dyn Fn() -> bool,
 }
 
 /// Differences of one caller, joined by the way and both verdicts; and whether actions fit resources there. Those that don't are left
@@ -248,6 +268,9 @@ impl Comparer<'_> {
         actions.retain(|cell| self.touched_by(&cell.action));
         let types = types_of(&actions);
         for caller in &self.scope.callers {
+            if self.gives_up(found) {
+                return;
+            }
             let mut alike = Alike::new();
             self.of_caller(caller, &actions, &types, found, &mut alike);
             for ((change, before, after), (_, difference)) in alike {
@@ -263,6 +286,12 @@ impl Comparer<'_> {
                 }
             }
         }
+    }
+
+    fn gives_up(&self, found: &mut Comparison) -> bool {
+        let gives_up = !(self.goes_on)();
+        found.limits.extend(gives_up.then_some(Limit::Pairs));
+        gives_up
     }
 
     /// Whether a statement that changed speaks of an action.
@@ -325,6 +354,9 @@ impl Comparer<'_> {
         let mut pairs = 0;
         for cell in actions {
             for texts in &resources {
+                if self.gives_up(found) {
+                    return;
+                }
                 let Some((action, resource, fits)) = best(cell, texts) else { continue };
                 if many && !fits {
                     found.limits.insert(Limit::Pairs);

@@ -354,6 +354,9 @@ pub struct DescribeNodeResponse {
     /// Groups that have two histories, and take no writes.
     #[prost(message, repeated, tag = "193")]
     pub forks: ::prost::alloc::vec::Vec<Fork>,
+    /// When it last gave a backup. Absent where it never did, and for others than operators.
+    #[prost(message, optional, tag = "194")]
+    pub last_backup: ::core::option::Option<::prost_types::Timestamp>,
 }
 /// A group whose voters have committed two different logs.
 #[derive(Clone, PartialEq, ::prost::Message)]

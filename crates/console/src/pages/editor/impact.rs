@@ -7,11 +7,11 @@ use std::{
 
 use tidegate_model::{AccountState, EntityKind, Resolved};
 use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource, PrincipalKind,
-    backwards::{Change, Comparison, Difference, Open, Scope, Verdict, alone, compare},
+    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource,
+    backwards::{Change, Comparison, Difference, Scope, Verdict, alone, compare_while},
 };
 
-use super::{target::Target, usage::Usage};
+use super::{comparison, target::Target, usage::Usage};
 use crate::{
     node::Refusal,
     visit::Visit,
@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// No further comparison begins after so many milliseconds.
-const COMPARING_MILLIS_MAX: u64 = 3_000;
+const COMPARING_MILLIS_MAX: u64 = 10_000;
 /// Gains that are shown, and losses.
 const EFFECTS_MAX: usize = 20;
 /// A policy that holds one of these may treat two holders differently.
@@ -88,6 +88,7 @@ impl Impact {
         target: &Target,
         draft: &Arc<CompiledPolicy>,
     ) -> Result<(), Refusal> {
+        self.notes.insert("This assumes that each caller’s own policies allow it.".to_owned());
         let after = alone(draft, PolicyKind::Trust);
         let before = match target.arn {
             Some(_) => {
@@ -97,16 +98,18 @@ impl Impact {
         };
         let (account, role) =
             (visit.viewer.account, target.arn.clone().unwrap_or_else(|| visit.arn("role/new")));
-        let comparison = visit.compute(move || {
+        let comparison = comparison::in_time(visit, move |goes_on| {
             let scope = Scope {
                 resource: Some(role),
                 service: Some("sts"),
                 ..Scope::everybody(&before, &after, Some(account))
             };
-            compare(&before, &after, &scope)
+            compare_while(&before, &after, &scope, goes_on)
         });
         for difference in self.differences(comparison.await?) {
-            let line = line(&several(&difference.callers), &difference);
+            let callers: Vec<_> =
+                difference.callers.iter().map(|caller| trusted(caller, account.as_str())).collect();
+            let line = line(&several(&callers), &difference);
             match difference.change {
                 Change::Widened => self.gains.push(line),
                 Change::Narrowed if target.arn.is_some() => self.losses.push(line),
@@ -130,9 +133,10 @@ impl Impact {
         for Class { sample, arns } in classes {
             let after = with_draft(&sample.policies, draft);
             let (holder, policies) = (Arc::clone(&sample), after.clone());
-            let comparison = visit
-                .compute(move || compare(&holder.policies, &policies, &scope(&holder)))
-                .await?;
+            let comparison = comparison::in_time(visit, move |goes_on| {
+                comparison::of(&holder, policies, goes_on)
+            })
+            .await?;
             let names = several(&arns.iter().map(|arn| short(arn)).collect::<Vec<_>>());
             for difference in self.differences(comparison) {
                 let mut line = line(&names, &difference);
@@ -183,18 +187,25 @@ fn compile(
     Ok(Arc::new(CompiledPolicy::compile(source.clone(), &document)))
 }
 
-fn scope(holder: &Resolved) -> Scope {
-    let mut scope = Scope::of(holder.principal.clone());
-    if holder.principal.kind == PrincipalKind::AssumedRole {
-        for caller in &mut scope.callers {
-            caller.open = Open::SessionName;
-        }
+/// Names a caller of a role. The comparison makes up two who stand for all that no policy names.
+fn trusted<'a>(caller: &'a str, account: &str) -> &'a str {
+    match caller.split_once(&format!("::{account}:")).map_or(caller, |(_, name)| name) {
+        "user/somebody" => "any other user",
+        "assumed-role/some-role/*" => "any other role",
+        "*" => "anybody of any account",
+        name => name,
     }
-    scope
 }
 
 fn line(names: &str, difference: &Difference) -> Line {
-    let (actions, witness) = (several(&difference.actions), &difference.witness);
+    let witness = &difference.witness;
+    // Of a wildcard the comparison lists only the actions that fit its example.
+    let actions = match difference.actions.split_at_checked(3) {
+        Some((first, rest @ [_, ..])) => {
+            format!("{} and at least {}", first.join(", "), count(rest.len(), "more action"))
+        }
+        _ => several(&difference.actions),
+    };
     let sentence = match (difference.change, &difference.after) {
         (Change::Widened, when @ Verdict::When(_)) => format!("{names} may do {actions} {when}"),
         (Change::Widened, _) => format!("{names} may do {actions}"),

@@ -5,6 +5,7 @@ use std::{collections::BTreeMap, sync::Arc};
 use tidegate_policy::{Action, PolicySet, Request, UnixMillis, authorize, backwards::Difference};
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
+use super::comparison::service;
 use crate::{
     node::Refusal,
     trail::{self, text},
@@ -69,7 +70,9 @@ fn is_lost(
     action: &str,
     resource: &str,
 ) -> bool {
-    loss.actions.iter().any(|lost| lost.eq_ignore_ascii_case(action))
+    // A loss does not list every action of a wildcard, so all actions of its services are tried.
+    let wanted = service(action);
+    loss.actions.iter().any(|lost| service(lost) == wanted)
         && Action::parse(action).is_ok_and(|action| {
             let request =
                 Request::new(&loss.witness.principal, &action, resource, &loss.witness.context);
@@ -110,7 +113,7 @@ impl Usage {
         }
         let sentence = match times.iter().max() {
             Some(last) => format!(
-                "{} did so {}{} in {DAYS} days, last {}.",
+                "{} did so {}{} in {DAYS} days, most recently {}.",
                 several(&doers),
                 if is_partial { "at least " } else { "" },
                 words::count(times.len(), "time"),

@@ -69,8 +69,8 @@ impl<'a> Sea<'a> {
         let furthest = journey.abroad().flatten().filter_map(|member| journey.place(member)).max();
         let across = if is_upright { lanes * 195.0 } else { 120.0 + lanes * 140.0 };
         // The shore must cross every lane.
-        let shore = (across / 2.0).max(if is_upright { 0.0 } else { 290.0 });
-        let (water, labels) = if is_upright { (220.0, 100.0) } else { (860.0, 230.0) };
+        let shore = (across / 2.0).max(if is_upright { 0.0 } else { 310.0 });
+        let (water, labels) = if is_upright { (220.0, 100.0) } else { (840.0, 230.0) };
         Self {
             journey,
             is_upright,
