@@ -6,14 +6,17 @@ that a form or a page has, and they must be those in `permissions.txt`.
 
 import concurrent.futures
 import html
+import http.client
 import pathlib
 import re
+import socket
+import ssl
 import sys
 import urllib.parse
 
 import permissions
 from audit_stage import until
-from permissions_callers import Answer, Caller, Door, Key
+from permissions_callers import Answer, Caller, Door, Key, snake
 from permissions_cases import parameters
 from sign_in_stage import PASSWORD, SESSION, Browser, People, people
 
@@ -26,6 +29,8 @@ PAGES = {f"iam Get{kind}": f"/{kind.lower()}" for kind in KINDS} | {
 OWN_FORMS = {
     "QuarantineService/Quarantine": lambda given: {"arn": given["target"]["principal_arn"], "reason": "a test", "length": "1h"},
     "QuarantineService/LiftQuarantine": lambda given: {"id": given["quarantine_ids"][0]},
+    "SignInService/RevokeSessions": lambda given: {"user": snake(given)["user_name"]},
+    "SignInService/UnlockUser": lambda given: {"user": snake(given)["user_name"]},
     "QuarantineService/VoidSessions": lambda given: {"arn": given["role_arn"]},
 }
 
@@ -148,6 +153,8 @@ def attacks(stage: People) -> None:
     assert mia.send("/groups?" + urllib.parse.urlencode(form)).status == 200
     for exempt in ("/saml", "/v1/token", "/saml/../groups"):
         mia.send(exempt, form, origin="https://evil.example")
+    crafted = "/groups?" + "&".join(["GroupName=forged"] * 100)
+    assert "name=meant" in mia.send(crafted, form | {"GroupName": "meant"}).to, "a link does not fill in a form"
     assert mia.send("/group?name=forged").status == 404
     assert "no such form" in mia.send("/", {"Action": "CreateAccountAlias", "AccountAlias": "forged"}).text
     assert mia.send("//evil.example/", host="127.0.0.1").to == mia.url + "/evil.example/"
@@ -179,9 +186,30 @@ def another_tenant(stage: People, root: Caller, account: str) -> None:
     print("another account sees nothing of this one")
 
 
+def over_tls(stage: People) -> None:
+    """n3 has the settings of production, and a certificate for browsers that is not its own."""
+    port = urllib.parse.urlsplit(stage.url("n3")).port
+    trust = ssl.create_default_context(cafile=stage.cluster.profile["ca"])
+
+    def send(method: str, **headers) -> http.client.HTTPResponse:
+        connection = http.client.HTTPConnection("iam.example")
+        connection.sock = trust.wrap_socket(socket.create_connection(("127.0.0.1", port)), server_hostname="n4.dev.tidegate")
+        connection.request(method, "/users", headers=headers)
+        return connection.getresponse()
+
+    answer = send("GET")
+    assert answer.headers["location"].startswith("/signin") and "max-age" in answer.headers["strict-transport-security"]
+    assert send("GET", host="other.example").headers["location"] == "https://iam.example/users"
+    assert [send("POST", origin=f"{scheme}://iam.example").status for scheme in ("http", "https")] == [403, 303]
+    print("over TLS the console has one name")
+
+
 def main() -> None:
     permissions.WORKERS = 4
     with people(sys.argv[1]) as stage:
+        config, other = stage.data / "n3.toml", stage.data / "n4"
+        settings = f'"https://iam.example"\ncertificate = "{other}/node.pem"\nkey = "{other}/node.key"'
+        config.write_text(config.read_text().replace(f'"{stage.url("n3")}"', settings))
         stage.start(log="warn,openraft=off")
         door, profile = Door(stage.cluster, pathlib.Path(sys.argv[2])), stage.cluster.profile
         matrix = permissions.Matrix(door, door.caller(Key(profile["access_key_id"], profile["secret_access_key"])))
@@ -190,6 +218,7 @@ def main() -> None:
         each_part_needs_its_permission(stage, matrix, testers[0])
         conditions_see_the_browser(stage, matrix, testers[3])
         attacks(stage)
+        over_tls(stage)
         another_tenant(stage, matrix.other.root, matrix.other_account)
 
 

@@ -1,0 +1,124 @@
+"""Measures the console in a full account: the time of each page, and the cost of a viewer of the map.
+
+Usage: console_scale.py PROGRAM PROTO_FOLDER [EVENTS]. Give it a release build. It prints numbers and
+judges none. The account gets the most users, groups, roles and policies that its quotas allow.
+"""
+
+import concurrent.futures
+import http.client
+import os
+import pathlib
+import ssl
+import statistics
+import sys
+import time
+import urllib.parse
+
+import botocore.auth
+import botocore.awsrequest
+import botocore.credentials
+from aws_clients import READS, TRUST
+from permissions_callers import Door, Key
+from sign_in_stage import ACCOUNT, Browser, People, people
+
+ARN = f"arn:aws:iam::{ACCOUNT}"
+SETTINGS = '\n[[audit.decisions]]\nresource = "*"\n'
+CLIENTS, VIEWERS, SECONDS = 32, 20, 20
+
+
+def call_all(stage: People, action: str, forms: list[dict]) -> None:
+    """Makes many calls without boto3, which would take more of the machine than the cluster does."""
+    profile, url = stage.cluster.profile, stage.cluster.endpoint("n1")["aws"]
+    signer = botocore.auth.SigV4Auth(botocore.credentials.Credentials(profile["access_key_id"], profile["secret_access_key"]), "iam", "us-east-1")
+
+    def client(place: int) -> None:
+        connection = http.client.HTTPSConnection(url.removeprefix("https://"), context=ssl.create_default_context(cafile=profile["ca"]))
+        for form in forms[place::CLIENTS]:
+            body = urllib.parse.urlencode({"Action": action, "Version": "2010-05-08"} | form).encode()
+            request = botocore.awsrequest.AWSRequest("POST", url, data=body)
+            signer.add_auth(request)
+            connection.request("POST", "/", body, dict(request.headers))
+            answer = connection.getresponse()
+            text = answer.read()
+            assert answer.status == 200, text
+
+    with concurrent.futures.ThreadPoolExecutor(CLIENTS) as pool:
+        list(pool.map(client, range(CLIENTS)))
+
+
+def fill(stage: People, protos: pathlib.Path, events: int) -> None:
+    for quota, value in (("Groups", 500), ("Roles", 10_000), ("Policies", 10_000)):
+        stage.tidegate("account", "set-quota", ACCOUNT, f"{quota}PerAccount", str(value))
+    # The last place is for the person who looks.
+    users = [{"UserName": f"user-{n}"} for n in range(4_999)]
+    call_all(stage, "CreateUser", users)
+    call_all(stage, "CreateAccessKey", users)
+    call_all(stage, "CreateGroup", [{"GroupName": f"group-{n}"} for n in range(500)])
+    call_all(stage, "AddUserToGroup", [user | {"GroupName": "group-7"} for user in users])
+    call_all(stage, "CreateRole", [{"RoleName": f"role-{n}", "AssumeRolePolicyDocument": TRUST} for n in range(10_000)])
+    call_all(stage, "CreatePolicy", [{"PolicyName": f"policy-{n}", "PolicyDocument": READS} for n in range(10_000)])
+    stage.iam.attach_group_policy(GroupName="group-7", PolicyArn=f"{ARN}:policy/policy-7")
+    profile = stage.cluster.profile
+    root = Door(stage.cluster, protos).caller(Key(profile["access_key_id"], profile["secret_access_key"]))
+    questions = [{"principal": f"{ARN}:user/user-{n}", "action": "s3:GetObject", "resource": f"arn:aws:s3:::photos/{n}"} for n in range(1_000)]
+    recorded = 0
+    while recorded < events:
+        for _ in range(20):
+            root.do("DecisionService/BatchAuthorize", questions=questions)
+        newest = stage.json("audit", "search", "--decisions", "--limit", "1")["Records"]
+        recorded = newest[0]["additionalEventData"]["sequence"] if newest else 0
+    print(f"n1 has recorded {recorded} events, most of them decisions", flush=True)
+
+
+def times(browser: Browser) -> None:
+    policy = f"{ARN}:policy/policy-7"
+    pages = (
+        *("/", "/map", "/users", "/users?q=77", "/groups", "/roles", "/policies", "/policies?q=77"),
+        *("/user?name=user-7", "/group?name=group-7", "/role?name=role-7", f"/policy?name={policy}", f"/edit?kind=policy&name={policy}"),
+        *("/why?who=user-7&action=s3:PutObject&on=photos/7", "/audit", "/audit?on=user-7&show=decisions", "/audit?who=nobody", "/cluster"),
+    )
+    draft = (f"/edit?kind=policy&name={policy}", {"PolicyDocument": READS.replace("Get", "Put")})
+    for address, form in (*((page, None) for page in pages), draft):
+        taken = []
+        for _ in range(3 if form else 11):
+            start = time.monotonic()
+            page = browser.send(address, form)
+            taken.append((time.monotonic() - start) * 1_000)
+            assert page.status == 200, page
+        print(f"median {statistics.median(taken):5.0f} ms, slowest {max(taken):5.0f} ms, {len(page.text) // 1_000:3} kB  {'a draft' if form else address}", flush=True)
+
+
+def load(stage: People, browser: Browser, viewers: int, is_busy: bool) -> float:
+    """The share of a core that n1 takes while viewers ask what the map's script asks."""
+
+    def used() -> float:
+        fields = pathlib.Path(f"/proc/{stage.nodes[0].pid}/stat").read_text().split()
+        return (int(fields[13]) + int(fields[14])) / os.sysconf("SC_CLK_TCK")
+
+    before, start = used(), time.monotonic()
+    for second in range(SECONDS):
+        for viewer in range(viewers):
+            for address in ("/live", "/map") if is_busy and (second + viewer) % 5 == 0 else ("/live",):
+                assert browser.send(address, x_tidegate_passive="1").status == 200
+        time.sleep(max(0, start + second + 1 - time.monotonic()))
+    return (used() - before) / SECONDS
+
+
+def measure(stage: People, browser: Browser) -> None:
+    times(browser)
+    idle = load(stage, browser, 0, False)
+    for is_busy, when in ((False, "while nothing changes"), (True, "while changes never stop")):
+        print(f"a viewer of the map {when}: {(load(stage, browser, VIEWERS, is_busy) - idle) / VIEWERS:.2%} of a core")
+
+
+def main() -> None:
+    with people(sys.argv[1]) as stage:
+        config = stage.data / "n1.toml"
+        config.write_text(config.read_text() + SETTINGS)
+        stage.start_nodes()
+        fill(stage, pathlib.Path(sys.argv[2]), int(sys.argv[3]) if sys.argv[3:] else 1_000_000)
+        measure(stage, Browser(stage).entered(stage.user("mia", "*", "tidegate:*")))
+
+
+if __name__ == "__main__":
+    main()
