@@ -186,9 +186,9 @@ def a_session_ends_when_idle_and_after_twelve_hours(stage):
 @test
 def an_ended_session_is_gone_everywhere(stage):
     def quarantine(_):
-        made = stage.tidegate("quarantine", "add", f"arn:aws:iam::{ACCOUNT}:user/ned", "--reason", "test", "--at", "n1")
+        made = stage.json("quarantine", "add", f"arn:aws:iam::{ACCOUNT}:user/ned", "--reason", "test")
         assert not Browser(stage).gets_in("ned")
-        stage.tidegate("quarantine", "lift", re.search(r"q-\w+", made.stdout)[0], "--at", "n1")
+        stage.tidegate("quarantine", "lift", made["accepted"]["id"], "--at", "n1")
         stage.advance(1)
 
     stage.user("ned", "iam:ChangePassword")
@@ -316,6 +316,32 @@ def a_stolen_cache_file_ends_the_session_with_its_roles(stage):
 
 
 @test
+def a_link_changes_no_field_of_a_form(stage):
+    browser = Browser(stage).entered(stage.user("tom", "signin:*", "iam:*"))
+    path = Cli(browser).path(answer="yes")
+    for padding in range(20, 40):
+        assert "access_denied" in browser.send(path + "&x" * padding, browser.send(path).hidden | {"answer": "no"}).to
+    browser.send("/me/password?new=Evil-0123&again=Evil-0123" + "&x" * 29, {"old": PASSWORD, "new": NEW, "again": NEW})
+    assert browser.gets_in("tom", NEW)
+
+
+@test
+def a_thief_keeps_no_foothold(stage):
+    own, seed = with_app(stage, "uma")
+    ticket, cli = own.sign_in("uma").hidden, Cli(own).login()
+    for _ in range(4):
+        at_once(9, lambda _: Browser(stage).sign_in("uma"))
+    other = own.at("n1")
+    del other.cookies[SESSION]
+    assert other.send("/signin/code", ticket | {"code": totp(seed, stage.now())}).status == 303, "her ticket is not pushed out"
+    stage.advance(300)
+    assert "Sign in again" in refused("AccessDenied", 403, cli.client("iam").create_access_key)
+    assert "Sign in again" in refused("AccessDenied", 403, cli.client("iam").update_login_profile, UserName="UMA", Password=NEW)
+    stage.tidegate("sign-in", "revoke", "uma", "--session", own.send(cli.path()).hidden["session"])
+    assert cli.refresh() == "TOKEN_EXPIRED" and other.is_in()
+
+
+@test
 def each_refresh_asks_the_policies_and_keeps_the_age_of_the_factor(stage):
     browser, seed = with_app(stage, "rex")
     plain = Cli(browser).login()
@@ -354,6 +380,10 @@ def only_the_recovery_key_and_a_day_bring_root_back(stage):
     (stage.folder / "other.pem").write_bytes(pem)
     assert "has not signed" in stage.tidegate("recover-root", ACCOUNT, "--recovery-key", stage.folder / "other.pem", code=1, **root).stderr
     stage.tidegate("recover-root", account, "--recovery-key", stage.data / "n1/node.key", code=1)
+    made = stage.json("quarantine", "add", type(stage.cluster)(saved).profile["access_key_id"], "--reason", "test")
+    assert "password of the root user" in json.dumps(made), made
+    stage.json("quarantine", "lift", made["accepted"]["id"])
+    stage.advance(1)
     cancelled = stage.json("recover-root", account, "--recovery-key", key)["code"]
     assert "recover the root user" in browser.send("/").text
     stage.json("sign-in", "cancel-recovery", **root)

@@ -212,7 +212,7 @@ class Tour:
         stage.iam.create_saml_provider(Name="idp", SAMLMetadataDocument=fetched(f"http://127.0.0.1:{port}/metadata"))
         self.roles(arn, "sts:AssumeRoleWithSAML", "reader", "writer", "withheld")
         stage.tidegate("sign-in", "put-provider", "okta", arn, "--at", "n1", "--wait")
-        assert not Browser(stage).send(f"/signin/sso?account={ACCOUNT}&provider=okta", sec_fetch_site="cross-site").to
+        assert not Browser(stage).send(f"/signin/sso?account={ACCOUNT}&provider=okta").to
         self.choose_provider("okta")
         self.sees("Choose a role", "roles")
         form = Page(200, None, self.page.content()).hidden | {"role": f"arn:aws:iam::{ACCOUNT}:role/reader"}
@@ -252,7 +252,8 @@ class Tour:
 
         def authorized() -> str:
             """Makes the call that OpenBao's own page makes for a person who is signed in there."""
-            asked = self.as_the_browser().send(f"/signin/sso?account={ACCOUNT}&provider=bao", sec_fetch_site="same-origin").to
+            browser, start = self.as_the_browser(), f"/signin/sso?account={ACCOUNT}&provider=bao&"
+            asked = browser.send(start + re.search(r"click=\w+", browser.send(start).text)[0]).to
             return f"{path}?" + urllib.parse.urlencode(bao.get(f"{issuer}/authorize?{asked.partition('?')[2]}").json())
 
         action = "sts:AssumeRoleWithWebIdentity"

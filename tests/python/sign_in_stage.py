@@ -64,7 +64,8 @@ class People(Stage):
         return self.cluster.endpoint(node)["console"]
 
     def json(self, *words, **more):
-        return json.loads(self.tidegate(*words, "-o", "json", "--at", "n1", **more).stdout)
+        """The first value that a command prints."""
+        return json.JSONDecoder().raw_decode(self.tidegate(*words, "-o", "json", "--at", "n1", **more).stdout)[0]
 
     def wrong_tries(self, name: str) -> int:
         return self.json("sign-in", "show", name, "--consistency", "strong").get("wrong_tries", 0)

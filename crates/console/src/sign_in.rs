@@ -148,6 +148,8 @@ pub struct Consent<'a> {
 pub struct Providers<'a> {
     /// The typed account.
     pub account: &'a str,
+    /// The proof that a link was clicked on this page.
+    pub click: &'a str,
     /// Its providers.
     pub names: &'a [&'a str],
 }

@@ -133,7 +133,11 @@ pub(crate) async fn person(
 ) -> Result<(Person, Option<HeaderValue>), Reply> {
     let no_body = Bytes::new();
     let r = Request::new(core, &visit.parts, &no_body, visit.peer.address, core.region.as_str());
-    let signed = browser::signed_in(&r).await.map_err(|stop| stop.reply(&r))?;
+    let signed = browser::signed_in(&r).await.map_err(|stop| match stop {
+        // The sign-in must not lead to a page that a script has asked for.
+        Stop::SignIn(_) if !is_active => reply::redirect("/signin"),
+        stop => stop.reply(&r),
+    })?;
     let person = Person {
         caller: signed.caller,
         access_key_id: signed.credentials.access_key_id,

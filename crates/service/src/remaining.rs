@@ -155,6 +155,41 @@ fn in_account<'a>(
     });
     let keys = keys.map(|k| may_list(caller, state, "iam:ListAccessKeys", &k.user).then(|| key(k)));
     keys.chain(others.map(|r| may_see(caller, state, r).then(|| resource(state, r)).flatten()))
+        .chain(of_sign_in(quarantine, caller, state))
+}
+
+/// The same for passkeys and the root user's password.
+fn of_sign_in(
+    quarantine: &Quarantine,
+    caller: &Caller,
+    state: &AccountState,
+) -> Vec<Option<Remaining>> {
+    let is_made = |makers| is_made_by(quarantine, state.id().as_u64(), makers);
+    let names = state.resources(ResourceKind::Person).filter_map(|r| state.name_of(&r.value.name));
+    let mut all = Vec::new();
+    for user in names.filter(|user| !is_denied(quarantine, state, user, "")) {
+        let mut add = |action, what, command| {
+            all.push(may_list(caller, state, action, user).then_some(Remaining { what, command }))
+        };
+        if state.person(user).is_some_and(|person| is_made(&person.password_makers)) {
+            add(
+                "iam:GetLoginProfile",
+                "password of the root user".to_owned(),
+                "tidegate sign-in root-password -".to_owned(),
+            );
+        }
+        for passkey in state.passkeys(user).iter().filter(|passkey| is_made(&passkey.makers)) {
+            let serial = state.passkey_arn(user, passkey);
+            let owner =
+                if user.is_empty() { String::new() } else { format!(" --user-name {user}") };
+            add(
+                "iam:ListMFADevices",
+                format!("passkey {serial}"),
+                format!("aws iam deactivate-mfa-device{owner} --serial-number {serial}"),
+            );
+        }
+    }
+    all
 }
 
 /// What the target of a quarantine made and is not denied with it, of the accounts that the caller may

@@ -44,7 +44,18 @@ pub(super) fn check_fresh(
     now: u64,
 ) -> Result<(), Rejection> {
     use SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, SetRootPassword};
+    let Some(session) =
+        session_in(&caller.lineage).and_then(|name| account.sign_in_session(&name, now))
+    else {
+        return Ok(());
+    };
+    let is_own = |user| account.entity_of(user) == Some(&session.entity);
     let changes_factor = match command {
+        // With a key or a password of her own choice, a thief would need no fresh sign-in.
+        Command::CreateAccessKey(c) => is_own(&c.user),
+        Command::ChangeResource(c) => {
+            c.kind == ResourceKind::LoginProfile as u32 && is_own(&c.name)
+        }
         Command::EnableMfaDevice(_) | Command::DeactivateMfaDevice(_) => true,
         Command::ChangeSignIn(c) => matches!(
             c.change,
@@ -58,8 +69,7 @@ pub(super) fn check_fresh(
         ),
         _ => false,
     };
-    let session = session_in(&caller.lineage).and_then(|name| account.sign_in_session(&name, now));
-    if changes_factor && session.is_some_and(|session| !session.is_fresh(now)) {
+    if changes_factor && !session.is_fresh(now) {
         let message = "This change needs a sign-in of the last five minutes. Sign in again.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
@@ -99,7 +109,11 @@ impl Step<'_> {
                 return Err(Rejection::exists("Passkey", &new.label));
             }
             SignInChange::AddPasskey(new) => {
-                person.passkeys.push(Passkey { created: self.time, ..new.clone() });
+                person.passkeys.push(Passkey {
+                    created: self.time,
+                    makers: self.makers.clone(),
+                    ..new.clone()
+                });
             }
             SignInChange::RemovePasskey(id) => {
                 person
@@ -219,7 +233,9 @@ impl Step<'_> {
                 s.entity == entity
             }
         };
-        let ended = self.end_sessions(|s| is_owned(s) && (which.id.is_empty() || s.id == which.id));
+        let ended = self.end_sessions(|s| {
+            is_owned(s) && (which.id.is_empty() || s.id == which.id || s.parent == which.id)
+        });
         if ended == 0 && !which.id.is_empty() {
             return Err(Rejection::no_such("session", &which.id));
         }
@@ -268,6 +284,8 @@ impl Step<'_> {
         person.pending.clear();
         if is_reset {
             person.lockout = Lockout::default();
+        } else {
+            person.forget_older_devices();
         }
         self.put_body(entity, Body::Person(Box::new(person)));
         self.end_sessions(|session| session.entity == entity);
@@ -281,7 +299,7 @@ impl Step<'_> {
                 root: s.entity == ROOT_ENTITY,
                 entity: &s.entity,
                 access_key: &s.id,
-                lineage: &[],
+                lineage: core::slice::from_ref(&s.parent),
             };
             quarantines.iter().any(|q| {
                 s.authenticated <= q.until && !state.has_lifted(&q.id) && q.covers(&subject)

@@ -139,7 +139,10 @@ impl Step<'_> {
         let is_whole = is_proven || c.factor.is_some() || account.factors(user) == 0;
         if let Some(pending) = &c.pending {
             require(is_whole || !pending.is_proven)?;
-            push_bounded(&mut person.pending, Pending { time: now, ..pending.clone() });
+            // Somebody who has only the password must not push out the tickets of known devices.
+            let mut alike = person.pending.extract_if(.., |p| p.is_known == is_known).collect();
+            push_bounded(&mut alike, Pending { time: now, is_known, ..pending.clone() });
+            person.pending.extend(alike);
         }
         if let Some(session) = &c.session {
             require(is_whole)?;
@@ -147,7 +150,7 @@ impl Step<'_> {
                 self.choose_password(user, &mut person, c)?;
             }
             person.devices.retain(|known| *known != c.device);
-            push_bounded(&mut person.devices, c.new_device.clone());
+            push_bounded(&mut person.devices, c.device.clone());
             person.signed_in = now;
             self.begin(session, !c.new_password.is_empty());
         }
@@ -190,6 +193,7 @@ impl Step<'_> {
         c: &Attempt,
     ) -> Result<(), Rejection> {
         person.pending.clear();
+        person.devices.clear();
         let Some(old) = self.account.resource(ResourceKind::LoginProfile, user) else {
             self.set_root_password(person, &c.new_password);
             return Ok(());
@@ -218,6 +222,8 @@ impl Step<'_> {
         login.remember();
         (login.hash, login.changed) = (hash.to_owned(), self.time);
         root.pending.clear();
+        root.forget_older_devices();
+        root.password_makers.clone_from(&self.makers);
     }
 
     fn federated(&mut self, c: &Federated) -> Result<(), Rejection> {
@@ -253,7 +259,9 @@ impl Step<'_> {
         let order = &account.person("").ok_or_else(refused)?.recovery;
         require(order.is_open(self.time) && order.code == c.code && self.time >= order.due)?;
         let recovery = Recovery { code: Vec::new(), ..order.clone() };
-        let mut root = Person { recovery, recovered: self.time, ..Person::default() };
+        let recovered_keys = account.access_keys("").map(|key| key.id.clone()).collect();
+        let mut root =
+            Person { recovery, recovered_keys, recovered: self.time, ..Person::default() };
         self.set_root_password(&mut root, &c.password);
         self.put_body(ROOT_ENTITY, Body::Person(Box::new(root)));
         self.end_sessions(|session| session.entity == ROOT_ENTITY);

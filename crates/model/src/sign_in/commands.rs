@@ -29,8 +29,6 @@ crate::resource::messages! {
         pending: Option<Pending> = (message, optional, tag = "7");
         /// The session that begins, if the try is right.
         session: Option<Session> = (message, optional, tag = "8");
-        /// The hash of the device cookie that comes with the session.
-        new_device: Vec<u8> = (bytes = "vec", tag = "9");
         /// The second factor.
         factor: Option<Factor> = (oneof = "Factor", tags = "16, 17, 18");
     }

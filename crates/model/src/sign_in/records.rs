@@ -26,6 +26,10 @@ crate::resource::messages! {
         recovery: Recovery = (message, required, tag = "8");
         /// Sessions that descend from the root user are void if they are not younger than this.
         recovered: u64 = (uint64, tag = "9");
+        /// The access keys that the recovery has deleted. Their sessions are void, however young.
+        recovered_keys: Vec<String> = (string, repeated, tag = "10");
+        /// The lineage of the caller who set the root user's password.
+        password_makers: Vec<String> = (string, repeated, tag = "11");
     }
     /// A sign-in between two of its pages.
     Pending {
@@ -37,6 +41,8 @@ crate::resource::messages! {
         is_proven: bool = (bool, tag = "3");
         /// The second factor that was shown; empty: none.
         factor: String = (string, tag = "4");
+        /// True if it began on a known device.
+        is_known: bool = (bool, tag = "5");
     }
     /// A `WebAuthn` credential.
     Passkey {
@@ -54,6 +60,8 @@ crate::resource::messages! {
         challenged: u64 = (uint64, tag = "6");
         /// The authenticator's last signature counter.
         counter: u32 = (uint32, tag = "7");
+        /// The lineage of the caller who added it.
+        makers: Vec<String> = (string, repeated, tag = "8");
     }
     /// An order to recover the root user.
     Recovery {
@@ -88,6 +96,8 @@ crate::resource::messages! {
         sealed: Vec<u8> = (bytes = "vec", tag = "10");
         /// The state of a command line's session.
         grant: Option<Grant> = (message, optional, tag = "11");
+        /// The id of the browser's session that has let a command line in.
+        parent: String = (string, tag = "12");
     }
     /// The authorization code or the refresh token of a command line.
     Grant {

@@ -115,5 +115,6 @@ pub(crate) fn waits(
         _ => "Multiple MFA Devices",
     };
     event.note("MfaType", kind);
-    write(core, event, true);
+    // No lockout bounds right passwords, so a flood of them shares the budget of unknown names.
+    write(core, event, account.person(user).is_none_or(|person| person.pending.len() < 5));
 }

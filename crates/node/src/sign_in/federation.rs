@@ -26,7 +26,11 @@ use super::{
     reply::{Outcome, page, redirect, with_query},
     request::{Request, hash},
 };
-use crate::{audit, core::Core, federation::Post};
+use crate::{
+    audit,
+    core::Core,
+    federation::{FetchError, Post},
+};
 
 /// A person has so many milliseconds at her provider.
 const REQUEST_MILLIS: u64 = 10 * 60_000;
@@ -104,7 +108,6 @@ impl Chosen {
 
     /// The provider's page with a new request.
     fn ask(&self, r: &Request<'_>) -> String {
-        r.begin_flow();
         let (Provider { sign_in_url, client_id, issuer, .. }, now) =
             (&self.provider, r.core.platform.real_wall());
         let (id, back) = (self.request_id(r, now.0), &self.redirect_url);
@@ -272,6 +275,7 @@ impl Chosen {
                 )
             ))
         };
+        let _place = core.heavy.sign_ins.redeeming(r.address).ok_or_else(busy)?;
         let post = Post { form: with_query("", &form).split_off(1), authorization };
         let answer = core
             .issuers
@@ -283,6 +287,9 @@ impl Chosen {
                 Core::development(&core.views.load()),
             )
             .await;
+        if answer == Err(FetchError::Soon) {
+            return Err(busy());
+        }
         let answer = answer.map_err(|why| {
             not_believed(format!("its code is used, or the client secret is wrong ({why})"))
         })?;
@@ -311,15 +318,16 @@ pub(super) fn start(r: &Request<'_>) -> Outcome {
         .filter(|(_, provider)| !provider.sign_in_url.is_empty());
     let names: Vec<&str> = all.map(|(resource, _)| &*resource.name).filter(can_be_asked).collect();
     // Any tenant can name any URL. A link from elsewhere must not turn the console into its redirector.
-    let is_own_click =
-        matches!(r.header("sec-fetch-site"), Some("same-origin")) && !names.is_empty();
+    r.begin_flow();
+    let click = hex::encode(r.bound(&["click"]));
+    let is_own_click = r.field("click") == click && !names.is_empty();
     match state
         .as_ref()
         .and_then(|state| Chosen::find(r, state, r.field("provider")))
         .filter(|_| is_own_click)
     {
         Some(chosen) => Ok(redirect(&chosen.ask(r))),
-        None => page(&Providers { account, names: &names }),
+        None => page(&Providers { account, click: &click, names: &names }),
     }
 }
 

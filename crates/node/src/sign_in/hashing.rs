@@ -16,7 +16,10 @@ use tidegate_service::ServiceError;
 use tokio::sync::oneshot;
 
 use super::{busy, passwords::blocking};
-use crate::core::Core;
+use crate::{
+    core::Core,
+    shares::{Share, Shares},
+};
 
 /// Passwords of strangers that a node hashes at once.
 const CHECKS_MAX: usize = 2;
@@ -47,8 +50,18 @@ impl Source {
     }
 }
 
-#[derive(Debug, Default)]
-pub(crate) struct Queue(Arc<Mutex<State>>);
+#[derive(Debug)]
+pub(crate) struct Queue {
+    state: Arc<Mutex<State>>,
+    /// Codes that are redeemed at identity providers now, by network.
+    redeeming: Arc<Shares>,
+}
+
+impl Default for Queue {
+    fn default() -> Self {
+        Self { state: Arc::default(), redeeming: Shares::new(2) }
+    }
+}
 
 #[derive(Debug, Default)]
 struct State {
@@ -80,10 +93,18 @@ impl Drop for Turn {
 }
 
 impl Queue {
+    /// A place to redeem a code. One network gets only half of an account's.
+    pub(super) fn redeeming(&self, address: IpAddr) -> Option<Share> {
+        self.redeeming.take(match address {
+            IpAddr::V4(address) => address.to_bits().into(),
+            IpAddr::V6(address) => (address.to_bits() >> 72) as u64,
+        })
+    }
+
     async fn turn(&self, source: &Source, now: Duration) -> Option<Turn> {
         let (sender, receiver) = oneshot::channel();
         {
-            let state = &mut *self.0.lock();
+            let state = &mut *self.state.lock();
             if now >= state.halved + HALF_LIFE || state.tries.len() >= SOURCES_MAX {
                 state.halved = now;
                 state.tries.values_mut().for_each(|count| *count /= 2);
@@ -93,7 +114,7 @@ impl Queue {
             *tries = tries.saturating_add(1);
             if state.running < CHECKS_MAX {
                 state.running += 1;
-                return Some(Turn(Arc::clone(&self.0)));
+                return Some(Turn(Arc::clone(&self.state)));
             }
             state.arrivals += 1;
             state.waiting.retain(|_, waiter| !waiter.is_closed());
@@ -115,7 +136,7 @@ impl Queue {
     ) -> Result<bool, ServiceError> {
         let turn = self.turn(source, core.platform.monotonic()).await.ok_or_else(busy)?;
         let Some(hash) = hash else {
-            let last = self.0.lock().last;
+            let last = self.state.lock().last;
             tokio::time::sleep(last.unwrap_or(Duration::from_millis(30))).await;
             return Ok(false);
         };
@@ -132,7 +153,7 @@ impl Queue {
 
     /// Takes back one try of a source: it has led to a session.
     pub(super) fn forgive(&self, source: &Source) {
-        if let Some(tries) = self.0.lock().tries.get_mut(source) {
+        if let Some(tries) = self.state.lock().tries.get_mut(source) {
             *tries = tries.saturating_sub(1);
         }
     }
@@ -156,10 +177,10 @@ mod tests {
         }
         let mut honest = Box::pin(queue.turn(&good, now));
         assert!(poll!(&mut honest).is_pending());
-        assert_eq!(queue.0.lock().waiting.len(), QUEUED_MAX);
+        assert_eq!(queue.state.lock().waiting.len(), QUEUED_MAX);
         held.pop();
         assert!(honest.await.is_some());
         drop((flood, held));
-        assert_eq!(queue.0.lock().running, 0);
+        assert_eq!(queue.state.lock().running, 0);
     }
 }

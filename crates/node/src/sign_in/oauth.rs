@@ -88,12 +88,17 @@ async fn grant(r: &Request<'_>, signed: SignedIn) -> Result<String, ServiceError
     may(r, &mut caller, "signin:AuthorizeOAuth2Access", r.field("client_id"))?;
     let id = ids::session_key_id(credentials.account, &operations::draw(r.core));
     audit::call::note("sessionId", &id);
-    let mut session = Session { id: id.clone(), sealed: Vec::new(), ..browser.clone() };
+    let mut session = Session {
+        id: id.clone(),
+        sealed: Vec::new(),
+        parent: browser.id.clone(),
+        ..browser.clone()
+    };
     let template = Credentials {
         access_key_id: id,
         secret: Secret::new(String::new()),
         expires: 1,
-        lineage: vec![session.mark()],
+        lineage: vec![session.mark(), browser.id.clone()],
         ..credentials
     };
     let code = Handle::new(r, template.account, &session);

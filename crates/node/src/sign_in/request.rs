@@ -77,11 +77,11 @@ impl<'a> Request<'a> {
         address: IpAddr,
         region: &'a str,
     ) -> Self {
+        // Anybody can write the query of a link. It must neither replace nor crowd out a typed field.
         let texts = [parts.uri.query().unwrap_or_default().as_bytes(), body];
         let fields = texts
             .into_iter()
-            .flat_map(|text| url::form_urlencoded::parse(text).into_owned())
-            .take(FIELDS_MAX)
+            .flat_map(|text| url::form_urlencoded::parse(text).into_owned().take(FIELDS_MAX))
             .collect();
         let request = Self {
             core,
@@ -287,9 +287,9 @@ impl<'a> Request<'a> {
         step: SignInStep,
     ) -> Result<Option<(GroupId, u64)>, ServiceError> {
         // Strangers must not push the account's own request ids out of its memory.
-        let is_wrong = matches!(&step, SignInStep::Attempt(attempt) if attempt.is_wrong);
+        let is_unproven = matches!(&step, SignInStep::Attempt(attempt) if attempt.session.is_none() && attempt.factor.is_none());
         let envelope = Envelope {
-            request_id: if is_wrong { String::new() } else { self.draw() },
+            request_id: if is_unproven { String::new() } else { self.draw() },
             account: account.as_u64(),
             caller: Some(CallerRef { kind: caller_kind::SIGN_IN_DOOR, ..CallerRef::default() }),
             command: Some(Command::SignIn(Box::new(SignIn { step: Some(step) }))),

@@ -157,12 +157,7 @@ impl Candidate {
     }
 
     fn attempt(&self) -> Attempt {
-        Attempt {
-            entity: self.entity.clone(),
-            device: self.device_hash(),
-            new_device: self.device_hash(),
-            ..Attempt::default()
-        }
+        Attempt { entity: self.entity.clone(), device: self.device_hash(), ..Attempt::default() }
     }
 
     fn next_attempt(&self, r: &Request<'_>) -> Attempt {
@@ -189,8 +184,12 @@ impl Candidate {
             || state == PasswordState::MustChange && attempt.new_password.is_empty()
         {
             let ticket = r.draw();
-            let pending =
-                Some(Pending { ticket: ticket_hash(r, &ticket), is_proven: true, factor, time: 0 });
+            let pending = Some(Pending {
+                ticket: ticket_hash(r, &ticket),
+                is_proven: true,
+                factor,
+                ..Pending::default()
+            });
             let accepted =
                 r.propose(account, SignInStep::Attempt(Attempt { pending, ..attempt })).await?;
             let expired = Notice {
