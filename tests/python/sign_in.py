@@ -188,7 +188,7 @@ def an_ended_session_is_gone_everywhere(stage):
     def quarantine(_):
         made = stage.json("quarantine", "add", f"arn:aws:iam::{ACCOUNT}:user/ned", "--reason", "test")
         assert not Browser(stage).gets_in("ned")
-        stage.tidegate("quarantine", "lift", made["accepted"]["id"], "--at", "n1")
+        stage.tidegate("quarantine", "lift", made["accepted"]["quarantine_id"], "--at", "n1")
         stage.advance(1)
 
     stage.user("ned", "iam:ChangePassword")
@@ -382,7 +382,7 @@ def only_the_recovery_key_and_a_day_bring_root_back(stage):
     stage.tidegate("recover-root", account, "--recovery-key", stage.data / "n1/node.key", code=1)
     made = stage.json("quarantine", "add", type(stage.cluster)(saved).profile["access_key_id"], "--reason", "test")
     assert "password of the root user" in json.dumps(made), made
-    stage.json("quarantine", "lift", made["accepted"]["id"])
+    stage.json("quarantine", "lift", made["accepted"]["quarantine_id"], "--account", account)
     stage.advance(1)
     cancelled = stage.json("recover-root", account, "--recovery-key", key)["code"]
     assert "recover the root user" in browser.send("/").text
