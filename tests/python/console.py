@@ -223,6 +223,9 @@ class Tour:
         self.page.emulate_media(reduced_motion="reduce")
 
     def a_region_is_cut_off(self) -> None:
+        # Asia must have confirmed all, and n1 must have seen that state.
+        self.ask("s3:GetObject", CAT)
+        until("all regions agree", lambda: self.page.reload() and "behind" not in self.page.inner_text(".says"))
         self.page.goto("/development")
         self.do("Cut off", ASIA)
         self.sees(f"{ASIA} is cut off", "#warning")
@@ -341,6 +344,8 @@ class Tour:
         expect(self.page.locator("main form")).to_have_count(0)
         self.sees("“Make a key” needs iam:CreateAccessKey")
         self.look("few-rights")
+        self.stage.tidegate("sign-in", "revoke", "tom")
+        self.sees("You are signed out", "#warning")
 
 
 def main() -> None:

@@ -16,7 +16,7 @@ import urllib.parse
 
 import permissions
 from audit_stage import until
-from permissions_callers import Answer, Caller, Door, Key, snake
+from permissions_callers import Answer, Caller, Door, Key
 from permissions_cases import parameters
 from sign_in_stage import PASSWORD, SESSION, Browser, People, people
 
@@ -29,8 +29,8 @@ PAGES = {f"iam Get{kind}": f"/{kind.lower()}" for kind in KINDS} | {
 OWN_FORMS = {
     "QuarantineService/Quarantine": lambda given: {"arn": given["target"]["principal_arn"], "reason": "a test", "length": "1h"},
     "QuarantineService/LiftQuarantine": lambda given: {"id": given["quarantine_ids"][0]},
-    "SignInService/RevokeSessions": lambda given: {"user": snake(given)["user_name"]},
-    "SignInService/UnlockUser": lambda given: {"user": snake(given)["user_name"]},
+    "SignInService/RevokeSessions": lambda given: {"role": given["role_name"]},
+    "SignInService/UnlockUser": lambda given: {"user": given["user_name"]},
     "QuarantineService/VoidSessions": lambda given: {"arn": given["role_arn"]},
 }
 

@@ -99,6 +99,8 @@ pub(crate) struct Heavy {
     /// Reports, and batches of decisions.
     pub(crate) reports: Turns,
     pub(crate) simulations: Turns,
+    /// Checks and comparisons of the console's drafts.
+    pub(crate) drafts: Turns,
     pub(crate) backups: Turns,
     /// Hashes of passwords, which take memory, too.
     pub(crate) hashes: Turns,

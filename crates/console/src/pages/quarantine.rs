@@ -31,6 +31,8 @@ pub(crate) struct Panel<'a> {
     name: &'a str,
     members: &'a [Member],
     standing: Vec<Standing>,
+    /// The reason why the quarantines could not be listed.
+    unknown: Option<String>,
     form: Html,
 }
 
@@ -54,7 +56,9 @@ impl<'a> Panel<'a> {
     pub(crate) async fn of(entity: &'a Entity<'a>) -> Self {
         let (visit, name, arn) = (entity.visit, entity.name(), entity.arn());
         let mut standing = Vec::new();
-        for quarantine in standing_against(visit, arn).await.unwrap_or_default() {
+        let listed = standing_against(visit, arn).await;
+        let unknown = listed.as_ref().err().map(|refusal| refusal.message.clone());
+        for quarantine in listed.unwrap_or_default() {
             let id = &quarantine.quarantine_id;
             let lift =
                 Form::new("LiftQuarantine", "tidegate:LiftQuarantine", "Lift the quarantine")
@@ -78,7 +82,7 @@ impl<'a> Panel<'a> {
                     .field("--reason ", "reason", "")
                     .field("--for ", "length", "4h"),
             );
-        Self { name, members: &visit.pulse.members, standing, form: form.draw(visit) }
+        Self { name, members: &visit.pulse.members, standing, unknown, form: form.draw(visit) }
     }
 
     pub(crate) fn is_quarantined(&self) -> bool {

@@ -73,7 +73,7 @@ impl Node for Agent<'_> {
 
     fn compute(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let turn = self.core.heavy.simulations.of(self.person.caller.account.as_u64()).await;
+            let turn = self.core.heavy.drafts.of(self.person.caller.account.as_u64()).await;
             // The turn lasts as long as the work, also if the browser hangs up.
             let done = tokio::task::spawn_blocking(move || {
                 work();

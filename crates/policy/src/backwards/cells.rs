@@ -209,6 +209,8 @@ pub(crate) struct Cells {
 
 /// Most steps of single patterns that are taken: the search is broken off behind them.
 const STEPS_MAX: usize = 3_000_000;
+/// Most readings that a search remembers. One pattern such as `*a????????????????????` has millions.
+const READINGS_MAX: usize = 200_000;
 /// Characters that stand for those that nobody asks for.
 const OTHERS: &str = "xyzwqkjvXYZWQKJV0123456789_-.,;+=@~!#%&";
 
@@ -257,7 +259,7 @@ pub(crate) fn cells(
     let mut known: BTreeSet<Reading> = BTreeSet::from([begin.clone()]);
     let mut waiting = VecDeque::from([(begin, String::new())]);
     while let Some((reading, text)) = waiting.pop_front() {
-        if steps > STEPS_MAX {
+        if steps > STEPS_MAX || known.len() > READINGS_MAX {
             return Cells { texts, complete: false };
         }
         if like.accepts(&reading.like) && seen.insert(reading.accepted(&patterns)) {

@@ -337,7 +337,7 @@ impl Comparer<'_> {
             .flat_map(|template| of_template(template, &start, caller.open))
             .collect();
         let conditions = conditions(self.documents, &self.statements);
-        let pool = Pool::new(&conditions, &variables, &start, caller.open);
+        let pool = Pool::new(&conditions, &variables, &start, caller.open, self.goes_on);
         let templates = || conditions.iter().flat_map(|c| c.compiled.templates());
         let open = |t| !of_template(t, &start, caller.open).is_empty();
         if !variables.is_empty() || templates().any(open) {

@@ -154,13 +154,15 @@ pub(crate) fn example(glob: &Glob) -> String {
 
 impl Pool {
     /// The values worth choosing for everything that the conditions, and these variables of resources, are about.
+    /// Once `goes_on` returns false, the pool stays incomplete.
     pub(crate) fn new(
         conditions: &[Written<'_>],
         variables: &BTreeSet<Dimension>,
         base: &Base,
         open: Open,
+        goes_on: &dyn Fn() -> bool,
     ) -> Self {
-        Self::told_apart(conditions, variables, base, open, &|_, _| true)
+        Self::told_apart(conditions, variables, base, open, &|_, _| true, goes_on)
     }
 
     /// As [`Pool::new`], where a search may only choose some of the values. Of two values with which
@@ -172,6 +174,7 @@ impl Pool {
         base: &Base,
         open: Open,
         may: &dyn Fn(&Dimension, &Setting) -> bool,
+        goes_on: &dyn Fn() -> bool,
     ) -> Self {
         let mut pool = Self { settings: BTreeMap::new(), complete: true };
         let mut about: BTreeMap<Dimension, Vec<Written<'_>>> = BTreeMap::new();
@@ -189,6 +192,10 @@ impl Pool {
             about.entry(dimension.clone()).or_default();
         }
         for (dimension, conditions) in about {
+            if !goes_on() {
+                pool.complete = false;
+                break;
+            }
             let maker = Maker { dimension: &dimension, conditions: &conditions, base, open, may };
             let (settings, complete) = maker.settings(variables.contains(&dimension));
             pool.complete &= complete;

@@ -164,7 +164,8 @@ impl Finder<'_> {
             templates.flat_map(|t| of_template(t, &self.base, Self::OPEN)).collect::<BTreeSet<_>>();
         let may =
             |dimension: &Dimension, setting: &Setting| self.can_be_outside(dimension, setting);
-        let pool = Pool::told_apart(&conditions, &variables, &self.base, Self::OPEN, &may);
+        let pool =
+            Pool::told_apart(&conditions, &variables, &self.base, Self::OPEN, &may, &|| true);
         if !pool.complete {
             let limit = if variables.is_empty() { Limit::Values } else { Limit::OpenVariables };
             external.limits.insert(limit);
