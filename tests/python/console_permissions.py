@@ -78,7 +78,7 @@ def same_needs(matrix: permissions.Matrix, testers: list[Person]) -> None:
     golden = {line.split(":")[0]: line for line in permissions.GOLDEN.read_text().splitlines()}
     listed = re.search(r"const OPERATIONS.*?\];", (SOURCES / "changes.rs").read_text(), re.DOTALL)[0]
     forms = {f"iam {name.replace('*', kind)}" for name in re.findall('"(.*?)"', listed) for kind in KINDS}
-    operations = sorted(forms & golden.keys()) + [*PAGES, *OWN_FORMS]
+    operations = sorted({*forms, *PAGES, *OWN_FORMS} & golden.keys())
     makers = parameters(matrix.world, matrix.testers[0], matrix.door.methods.methods)
 
     def work(place: int) -> None:

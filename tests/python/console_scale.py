@@ -46,7 +46,7 @@ def call_all(stage: People, action: str, forms: list[dict]) -> None:
         list(pool.map(client, range(CLIENTS)))
 
 
-def fill(stage: People, protos: pathlib.Path, events: int) -> None:
+def fill_account(stage: People) -> None:
     for quota, value in (("Groups", 500), ("Roles", 10_000), ("Policies", 10_000)):
         stage.tidegate("account", "set-quota", ACCOUNT, f"{quota}PerAccount", str(value))
     # The last place is for the person who looks.
@@ -58,16 +58,20 @@ def fill(stage: People, protos: pathlib.Path, events: int) -> None:
     call_all(stage, "CreateRole", [{"RoleName": f"role-{n}", "AssumeRolePolicyDocument": TRUST} for n in range(10_000)])
     call_all(stage, "CreatePolicy", [{"PolicyName": f"policy-{n}", "PolicyDocument": READS} for n in range(10_000)])
     stage.iam.attach_group_policy(GroupName="group-7", PolicyArn=f"{ARN}:policy/policy-7")
+
+
+def fill_trail(stage: People, protos: pathlib.Path, events: int) -> None:
+    """Has n1 record decisions. It may drop some, so the numbers of its records tell how many there are."""
     profile = stage.cluster.profile
     root = Door(stage.cluster, protos).caller(Key(profile["access_key_id"], profile["secret_access_key"]))
     questions = [{"principal": f"{ARN}:user/user-{n}", "action": "s3:GetObject", "resource": f"arn:aws:s3:::photos/{n}"} for n in range(1_000)]
-    recorded = 0
-    while recorded < events:
+    numbers = []
+    while not numbers or numbers[-1] - numbers[0] < events:
         for _ in range(20):
             root.do("DecisionService/BatchAuthorize", questions=questions)
         newest = stage.json("audit", "search", "--decisions", "--limit", "1")["Records"]
-        recorded = newest[0]["additionalEventData"]["sequence"] if newest else 0
-    print(f"n1 has recorded {recorded} events, most of them decisions", flush=True)
+        numbers += [record["additionalEventData"]["sequence"] for record in newest]
+    print(f"n1 has recorded more than {numbers[-1] - numbers[0]} events, most of them decisions", flush=True)
 
 
 def times(browser: Browser) -> None:
@@ -116,7 +120,8 @@ def main() -> None:
         config = stage.data / "n1.toml"
         config.write_text(config.read_text() + SETTINGS)
         stage.start_nodes()
-        fill(stage, pathlib.Path(sys.argv[2]), int(sys.argv[3]) if sys.argv[3:] else 1_000_000)
+        fill_account(stage)
+        fill_trail(stage, pathlib.Path(sys.argv[2]), int(sys.argv[3]) if sys.argv[3:] else 1_000_000)
         measure(stage, Browser(stage).entered(stage.user("mia", "*", "tidegate:*")))
 
 
