@@ -208,6 +208,17 @@ def an_ended_session_is_gone_everywhere(stage):
 
 
 @test
+def a_session_follows_a_rename_and_no_namesake(stage):
+    browser = Browser(stage, "n5").entered(stage.user("zoe"))
+    stage.iam.update_user(UserName="zoe", NewUserName="abi")
+    until("n5 knows her new name", lambda: browser.send("/").heading == "You are abi")
+    guess(Browser(stage), "abi", 5)
+    stage.iam.delete_login_profile(UserName="abi")
+    stage.iam.delete_user(UserName="abi")
+    assert Browser(stage, "n5").gets_in(stage.user("abi")) and not browser.is_in()
+
+
+@test
 def fixation_forgery_framing_and_redirects_fail(stage):
     mallory = Browser(stage).entered(stage.user("mallory"))
     victim = mallory.at("n1")
@@ -425,6 +436,9 @@ def the_trail_has_sign_ins_as_cloudtrail_writes_them(stage):
 
 def main() -> None:
     with people(sys.argv[1]) as stage:
+        (stage.folder / "sealing.key").write_text(secrets.token_hex(32))
+        for voter in stage.data.glob("n[123].toml"):
+            voter.write_text(f'sealing_key = "{stage.folder}/sealing.key"\n{voter.read_text()}')
         stage.start_nodes()
         for run in TESTS:
             if any(word in run.__name__ for word in sys.argv[2:] or [""]):

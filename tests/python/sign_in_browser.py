@@ -274,6 +274,8 @@ class Tour:
         self.sees("You are")
         assert "used before" in self.as_the_browser().send(path, form).text
         stage.record("ConsoleLogin", "assumed-role/on-call", "Success")
+        stage.iam.delete_open_id_connect_provider(OpenIDConnectProviderArn=arn)
+        until("its sessions end with the provider", lambda: not self.as_the_browser().is_in())
 
 
 def fetched(url: str) -> str:

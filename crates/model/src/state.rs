@@ -321,7 +321,10 @@ impl AccountState {
             Key::User(_, n) => {
                 let user: Option<User> = value.map(read).transpose()?;
                 let old = self.users.remove(n.as_str());
-                if let Some(old) = old {
+                // Gossip may bring a user's new name before it deletes the old one.
+                if let Some(old) =
+                    old.filter(|old| self.user_ids.get(&*old.value.id) == Some(&arc(n)))
+                {
                     self.user_ids.remove(old.value.id.as_str());
                 }
                 if let Some(user) = user {

@@ -214,12 +214,17 @@ pub(crate) async fn carry(
     let mut group = to.group;
     let end = core.platform.monotonic() + core.patience();
     let mut last = elsewhere();
-    let mut patience = TRY;
+    // A step of a sign-in uses up its code, so a slow voter must not be overtaken by the next.
+    let is_once = call.door() == Door::SignIn;
+    let mut patience = if is_once { 3 * TRY } else { TRY };
     loop {
         for node in core.candidates(group).into_iter().filter(|n| *n != core.me) {
             let left = end.saturating_sub(core.platform.monotonic());
             if left.is_zero() {
                 return Err(last);
+            }
+            if is_once && !crate::peer_door::hears(core, node) {
+                continue;
             }
             let wait = left.min(patience);
             let request = CarryRequest { call: Some(call.clone()) };

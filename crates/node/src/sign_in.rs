@@ -112,14 +112,19 @@ async fn wait_for(core: &Core, token: &str) {
 }
 
 /// Answers a visit that a node of `region` has brought.
+///
+/// # Errors
+/// This voter can't serve it, and another one may.
 pub(crate) async fn carried(
     core: &Core,
     parts: &Parts,
     body: &Bytes,
     address: IpAddr,
     region: &str,
-) -> Reply {
-    answer(&Request::new(core, parts, body, address, region)).await
+) -> Result<Reply, ServiceError> {
+    let request = Request::new(core, parts, body, address, region);
+    core.check_standing().and_then(|()| request.check_host())?;
+    Ok(answer(&request).await)
 }
 
 /// The person behind a visit, with her renewed cookie if she has acted herself.

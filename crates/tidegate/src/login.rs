@@ -106,7 +106,11 @@ pub(crate) async fn credentials(path: &Path) -> Result<Credentials, Failure> {
     let mut login: Login = serde_json::from_slice(&fs::read(path)?)?;
     if login.expires <= now().as_secs() + MARGIN_SECONDS {
         let grant = json!({ "clientId": login.client_id, "grantType": "refresh_token", "refreshToken": login.tokens.get("refreshToken") });
-        login.exchange(grant, path).await?;
+        let refreshed = login.exchange(grant, path).await;
+        // The home may be away. Each node refuses the old credentials if their session has ended.
+        if login.expires <= now().as_secs() {
+            refreshed?;
+        }
     }
     Ok(Credentials {
         access_key_id: text(&login.tokens, "/accessToken/accessKeyId"),

@@ -25,7 +25,7 @@ pub(crate) enum ProfileError {
     #[error("the profile has no node or region `{wanted}`; it has {known}")]
     NoSuchNode { wanted: String, known: String },
     /// It has no credentials that work.
-    #[error("the profile is not signed in: run `tidegate login`")]
+    #[error("the profile has no credentials; `tidegate login` gets new ones")]
     Login(#[source] crate::commands::Failure),
     /// The connection.
     #[error(transparent)]

@@ -9,7 +9,7 @@ use crate::{
     command::caller_kind,
     mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice},
     region::{Quarantine, ROOT_ENTITY, Subject},
-    resource::{Body, Change, Resource},
+    resource::{Body, Change, ChangeResource, Resource},
     sign_in::{
         ChangeSignIn, Lockout, NewDevice, NewProvider, Passkey, Revoke, Rules, Session,
         SignInChange, session_in,
@@ -153,6 +153,11 @@ impl Step<'_> {
                 self.delete_named(ResourceKind::SignInProvider, name);
                 self.end_sessions(|session| session.provider.eq_ignore_ascii_case(name));
             }
+            SignInChange::CancelRecovery(_) if !person.recovery.is_open(self.time) => {
+                return Err(Rejection::invalid(
+                    "No order to recover this account's root user is open.",
+                ));
+            }
             SignInChange::CancelRecovery(_) => person.recovery.code.clear(),
         }
         if person != before {
@@ -267,6 +272,9 @@ impl Step<'_> {
                     self.put_body(entity, Body::Person(Box::new(person)));
                 }
             }
+            Command::ChangeResource(c) if matches!(c.change, Some(Change::Delete(_))) => {
+                self.provider_deleted(c);
+            }
             Command::ImportRegion(c) => self.end_quarantined(&c.quarantines),
             // A lift can overtake the import.
             Command::LiftQuarantine(c) => self.end_quarantined(&c.quarantines),
@@ -289,6 +297,19 @@ impl Step<'_> {
         }
         self.put_body(entity, Body::Person(Box::new(person)));
         self.end_sessions(|session| session.entity == entity);
+    }
+
+    /// Ends sign-in with an identity provider that is deleted, so that a new one of its name inherits nothing.
+    fn provider_deleted(&mut self, c: &ChangeResource) {
+        let account = self.account;
+        let Some(kind) = ResourceKind::from_number(c.kind) else { return };
+        let arn = kind.arn(account, "", &c.name);
+        for (resource, _) in
+            account.sign_in_providers().filter(|(_, p)| p.arn.eq_ignore_ascii_case(&arn))
+        {
+            self.delete_named(ResourceKind::SignInProvider, &resource.name);
+            self.end_sessions(|session| session.provider == resource.name);
+        }
     }
 
     fn end_quarantined(&mut self, quarantines: &[Quarantine]) {

@@ -88,12 +88,17 @@ impl World {
     }
 
     pub(super) fn check_fold(&self) {
-        let mut folded = GroupState::new(GroupId(1));
-        for record in &self.records {
-            folded.absorb(record).unwrap();
+        // Voters absorb the records of an entry as they were made, read replicas by their keys.
+        let mut by_key = self.records.clone();
+        by_key.sort_by_key(|record| (record.dot.sequence, record.key.clone()));
+        for records in [&self.records, &by_key] {
+            let mut folded = GroupState::new(GroupId(1));
+            for record in records {
+                folded.absorb(record).unwrap();
+            }
+            folded.requests = self.state.requests.clone();
+            assert_eq!(folded, self.state);
         }
-        folded.requests = self.state.requests.clone();
-        assert_eq!(folded, self.state);
     }
 }
 

@@ -7,7 +7,7 @@ use imbl::OrdMap;
 use super::{AccountState, Inline, PolicyState};
 
 impl PartialEq for AccountState {
-    /// Equal in what was recorded; what is derived follows from it.
+    /// Compares the records, and the indexes that span several of them.
     fn eq(&self, other: &Self) -> bool {
         let policy = |p: &OrdMap<Arc<str>, Arc<PolicyState>>| -> Vec<_> {
             p.values().map(|p| (p.meta.clone(), p.revision, p.versions.clone())).collect()
@@ -17,6 +17,8 @@ impl PartialEq for AccountState {
         };
         self.account == other.account
             && self.users == other.users
+            && self.user_ids == other.user_ids
+            && self.role_ids == other.role_ids
             && self.groups == other.groups
             && self.roles == other.roles
             && policy(&self.policies) == policy(&other.policies)

@@ -356,6 +356,7 @@ impl PeerHandler {
                     source.ok_or_else(|| Status::invalid_argument("a visit has an address"))?;
                 let answer = crate::sign_in::carried(&self.core, &parts, &body, address, &region);
                 let (answer, to) = Box::pin(carrying::noting(answer)).await;
+                let answer = answer.map_err(|error| Status::failed_precondition(error.message))?;
                 CarryResponse {
                     group: to.map(|to| to.group.0),
                     ..carrying::packed_full(answer).await

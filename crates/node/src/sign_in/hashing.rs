@@ -27,7 +27,7 @@ const CHECKS_MAX: usize = 2;
 const QUEUED_MAX: usize = 64;
 /// Sources whose tries are counted.
 const SOURCES_MAX: usize = 65_536;
-/// A try waits this long. A carrier would bring it again after three seconds.
+/// A try waits this long.
 const WAIT: Duration = Duration::from_secs(2);
 /// The counts of all sources are halved this often.
 const HALF_LIFE: Duration = Duration::from_mins(5);

@@ -52,7 +52,7 @@ pub(crate) fn check_console_name(config: &NodeConfig, view: &View) -> Result<(),
         .map(|passkey| &passkey.console);
     match names.find(|old| **old != name && !config.console.former_names.contains(old)) {
         Some(old) if !name.is_empty() => Err(format!(
-            "people have passkeys for `{old}`, which no browser offers to `{name}`: set console.url back, or give those passkeys up with console.former_names = [\"{old}\"]"
+            "people have passkeys for `{old}`, which no browser offers to `{name}`: set console.url back, or have them make recovery codes first and then set console.former_names = [\"{old}\"]"
         )),
         _ => Ok(()),
     }

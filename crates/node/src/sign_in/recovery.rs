@@ -83,8 +83,9 @@ pub(super) async fn order(r: &Request<'_>) -> Outcome {
         .filter(|time| core.platform.real_wall().0.abs_diff(*time) < FRESH_MILLIS);
     let ordered = ordered
         .ok_or_else(|| denied("The order is older than five minutes, or a clock is wrong."))?;
-    let state =
-        state.ok_or_else(|| invalid("There is no such account. Give its twelve digits."))?;
+    let state = state
+        .filter(|state| state.id().as_str() == r.field("account"))
+        .ok_or_else(|| invalid("There is no such account. Give its twelve digits."))?;
     let step =
         SignInStep::OrderRecovery(Recovery { ordered, code: r.field("code_hash").into(), due: 0 });
     let due = UnixMillis(r.now() + DAY_MILLIS).to_string();

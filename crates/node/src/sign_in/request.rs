@@ -23,7 +23,7 @@ use crate::{audit, carrying, core::Core, operations, upgrade};
 
 /// Fields of a form that are read.
 const FIELDS_MAX: usize = 32;
-/// A voter waits this long for its group. A carrier asks the next one after three seconds.
+/// A voter waits this long for its group.
 const QUORUM_WAIT: Duration = Duration::from_millis(2_500);
 
 /// A cookie's name, and its attributes beside those that all have.
@@ -156,9 +156,7 @@ impl<'a> Request<'a> {
         if self.core.config.console.is_own_origin(&self.origin()) {
             return Ok(());
         }
-        Err(invalid(
-            "This is not the address of the console. Every node, and above all every voter, needs the same setting console.url.",
-        ))
+        Err(invalid("This address is not the one in the setting console.url."))
     }
 
     /// The cluster's time, in milliseconds since the Unix epoch.

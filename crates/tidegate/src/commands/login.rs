@@ -17,7 +17,7 @@ use url::{Url, form_urlencoded};
 
 use super::{Failure, Globals, output, recover::read_key, report::Usage};
 use crate::{
-    dev::layout::Profile,
+    dev::layout::{Endpoint, Profile},
     http::{self, Answer, Asked},
     login::{Console, Login, now, random, text},
     profile,
@@ -55,6 +55,12 @@ fn console(named: Option<Url>, globals: &Globals) -> Result<Console, Failure> {
     let profile = profile::read(&globals.profile);
     let ca = profile.as_ref().ok().and_then(|profile| profile.ca.canonicalize().ok());
     let url = match named {
+        Some(url) if url.scheme() != "https" && url.host_str() != Some("localhost") => {
+            return Err(Usage(
+                "--console takes an address such as https://iam.example.com".to_owned(),
+            )
+            .into());
+        }
         Some(url) => Some(url.origin().ascii_serialization()),
         None => profile::endpoints(&profile?, &globals.at)?
             .iter()
@@ -150,12 +156,17 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failu
     let grant = json!({ "clientId": client_id, "grantType": "authorization_code", "code": code, "codeVerifier": verifier, "redirectUri": back });
     let (key, tokens) =
         (hex::encode(rcgen::KeyPair::generate()?.serialize_der()), path.with_extension("tokens"));
+    let endpoints = model
+        .endpoints
+        .into_iter()
+        .map(|e| Endpoint { console: console.url.clone(), ..e })
+        .collect();
     Login { console, client_id, key, tokens: Value::Null, expires: 0 }
         .exchange(grant, &tokens)
         .await?;
     let own = Profile {
         ca: model.ca.canonicalize()?,
-        endpoints: model.endpoints,
+        endpoints,
         login: Some(tokens),
         ..Profile::default()
     };

@@ -280,7 +280,10 @@ fn argument(field: &Field) -> Arg {
     let arg = Arg::new(field.name).help(field.about);
     match field.kind {
         Kind::Required | Kind::File => arg.required(true).value_name(field.name),
-        Kind::Optional => arg.value_name(field.name),
+        // An unset variable of the shell must not turn a command on the caller.
+        Kind::Optional => {
+            arg.value_name(field.name).value_parser(clap::builder::NonEmptyStringValueParser::new())
+        }
         Kind::Option => arg.long(field.name).value_name("VALUE"),
         Kind::FileOption => arg.long(field.name).value_name("FILE").required(true),
         Kind::Flag => arg.long(field.name).action(ArgAction::SetTrue),

@@ -117,3 +117,16 @@ fn a_session_that_is_older_than_the_account_is_void() {
     assert_eq!(kind(refused), RejectionKind::InvalidClientTokenId);
     world.apply_as(session(created), "", create_user("bob")).unwrap();
 }
+
+#[test]
+fn a_renamed_user_is_found_by_her_id_in_any_order_of_records() {
+    let mut world = World::new();
+    world.root(create_user("eve")).unwrap();
+    let rename = crate::command::UpdateUser {
+        name: "eve".into(),
+        new_name: "ada".into(),
+        ..Default::default()
+    };
+    world.root(Command::UpdateUser(rename)).unwrap();
+    world.check_fold();
+}

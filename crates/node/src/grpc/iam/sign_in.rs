@@ -281,6 +281,9 @@ impl SignInHandler {
         let (core, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
         let put = |new| about("", SignInChange::PutProvider(new));
         let may = operations::may(core, &caller, &put(NewProvider::default())).map_err(refuse)?;
+        if core.config.console.url.is_empty() {
+            return Err(invalid(format!("{} lacks the setting console.url", core.me)));
+        }
         let mut provider = Provider {
             arn: r.provider_arn,
             client_id: r.client_id,

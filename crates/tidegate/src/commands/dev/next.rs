@@ -75,7 +75,8 @@ Paste this into a terminal, and then any of the lines below it. It holds until t
 /// The way into the console. A folder of an older build has none.
 pub(super) fn console(profile: &Profile, password: &str) -> String {
     let Some(first) = profile.endpoints.first().filter(|e| !e.console.is_empty()) else {
-        return String::new();
+        return "\nAn older build made this folder. For the console, name a new one with --data.\n"
+            .to_owned();
     };
     format!(
         "
