@@ -186,6 +186,18 @@ impl Scene {
         }
     }
 
+    /// Renumbers a change that was found in this scene, so that it counts the policies that went, too.
+    pub(super) fn in_original(&self, mut change: Change) -> Change {
+        if let Change::Policy(change) = &mut change {
+            for (gone, _) in self.documents.iter().filter(|(_, document)| document.is_none()) {
+                let is_same_list =
+                    (gone.policy_type, gone.level) == (change.policy_type, change.level);
+                change.index += usize::from(is_same_list && gone.index <= change.index);
+            }
+        }
+        change
+    }
+
     /// The changes with the whole policies that come out.
     pub(super) fn whole(&self, changes: Vec<Change>) -> Vec<Change> {
         let whole = |change| match change {

@@ -78,6 +78,7 @@ fn next(
         })
     });
     candidates.take(TRIES_MAX).find_map(|candidate| {
+        let candidate = candidate.into_iter().map(|change| scene.in_original(change));
         let more: Vec<Change> = changes.iter().cloned().chain(candidate).collect();
         let scene = Scene::with(set, request, &more)?;
         let after = obstacles(&scene.set, &scene.request(request));

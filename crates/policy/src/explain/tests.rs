@@ -311,3 +311,22 @@ fn plain_text_that_was_meant_as_more_is_pointed_at() {
         ["in user/ada/p, statement 1 (line 1, column 80): add `arn:aws:s3:::b` to the resources"]
     );
 }
+
+#[test]
+fn a_remedy_finds_its_policy_after_another_has_gone() {
+    let deny = inline(
+        "deny",
+        r#"{"Statement": {"Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::a/*"}}"#,
+    );
+    let other = inline(
+        "other",
+        r#"{"Statement": {"Effect": "Allow", "Action": "sqs:*", "Resource": "*"}}"#,
+    );
+    let set = PolicySet { identity: vec![deny, other], ..PolicySet::default() };
+    let changes = why(&set, &ada(), "s3:GetObject", "arn:aws:s3:::a/b").suggestion.unwrap().changes;
+    let [Change::Policy(first), Change::Policy(second)] = &changes[..] else {
+        panic!("{changes:?}")
+    };
+    assert_eq!(first.edit, Edit::RemovePolicy);
+    assert_eq!(second.document.as_ref().unwrap().contains("sqs:*"), second.source.is_some());
+}
