@@ -114,6 +114,17 @@ impl Refusal {
         Self::new("AccessDenied", format!("To see this you need {action}."))
     }
 
+    /// Rewords the one error that speaks to programs. IAM has no code of its own for it.
+    pub(crate) fn for_people(self) -> Self {
+        if !self.message.starts_with("no outcome from group") {
+            return self;
+        }
+        Self::new(
+            &self.code,
+            "Home has not answered in time. The change may still take effect, so look before you try again.",
+        )
+    }
+
     /// The HTTP status of a page that can't be shown for this reason.
     pub(crate) fn status(&self) -> u16 {
         match self.code.replace('_', "").to_ascii_lowercase().as_str() {

@@ -57,7 +57,7 @@ pub fn answer<'a>(node: &'a dyn Node, request: &'a Request) -> BoxFuture<'a, Rep
             match changes::carry_out(&visit).await {
                 Ok(Outcome::Redirect(address)) => return Reply::SeeOther(address),
                 Ok(Outcome::Show(page)) => return frame::around(&visit, menu, Ok(page)),
-                Err(refusal) => visit.failure = Some(refusal),
+                Err(refusal) => visit.failure = Some(refusal.for_people()),
             }
         }
         frame::around(&visit, menu, draw(&visit).await)

@@ -7,8 +7,8 @@ use serde_json::json;
 use tidegate_model::Resolved;
 use tidegate_policy::{
     ActionBlock, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource,
-    PrincipalKind, Statement,
-    backwards::{Comparison, Limit, Open, Scope, compare_while},
+    PrincipalKind, Request, Statement, authorize,
+    backwards::{Comparison, Difference, Limit, Open, Scope, compare_while},
     catalogue, wildcard_matches,
 };
 
@@ -92,6 +92,21 @@ fn with_own_actions(
     whole
 }
 
+/// Takes the shortest resource that shows a difference. The first may be a mix of two patterns.
+pub(super) fn shorten_example(difference: &mut Difference, sets: [&PolicySet; 2]) {
+    let Difference { witness, resources, .. } = difference;
+    let decisions = |resource: &str| {
+        sets.map(|set| authorize(set, &Request { resource, ..witness.request() }).is_allowed())
+    };
+    let (shown, kind) = (decisions(&witness.resource), witness.resource.split('/').next());
+    let alike = resources
+        .iter()
+        .filter(|r| r.contains('/') && r.split('/').next() == kind && decisions(r) == shown);
+    if let Some(shortest) = alike.min_by_key(|resource| resource.len()) {
+        witness.resource.clone_from(shortest);
+    }
+}
+
 fn scope(holder: &Resolved) -> Scope {
     let mut scope = Scope::of(holder.principal.clone());
     if holder.principal.kind == PrincipalKind::AssumedRole {
@@ -143,14 +158,15 @@ fn narrowed(policy: &CompiledPolicy, services: &BTreeSet<String>) -> Option<Arc<
     let mut kept = Vec::new();
     for mut statement in statements(policy) {
         if let ActionBlock::Action(patterns) = &mut statement.actions {
-            // The first pattern stays, so that no list becomes empty.
-            let mut is_first = true;
-            patterns.retain(|p| {
-                core::mem::take(&mut is_first)
-                    || service(p).is_none_or(|name| services.contains(&name))
-            });
+            patterns.retain(|p| service(p).is_none_or(|name| services.contains(&name)));
         }
-        kept.push(statement.to_json());
+        if !patterns(&statement).is_empty() {
+            kept.push(statement.to_json());
+        }
+    }
+    if kept.is_empty() {
+        // A policy needs a statement, and a boundary must stay one. This one covers no resource.
+        kept.push(r#"{"Effect":"Deny","Action":"*","NotResource":"*"}"#.to_owned());
     }
     let whole: serde_json::Value = serde_json::from_str(policy.text()).ok()?;
     let text =

@@ -138,7 +138,8 @@ impl Impact {
             })
             .await?;
             let names = several(&arns.iter().map(|arn| short(arn)).collect::<Vec<_>>());
-            for difference in self.differences(comparison) {
+            for mut difference in self.differences(comparison) {
+                comparison::shorten_example(&mut difference, [&sample.policies, &after]);
                 let mut line = line(&names, &difference);
                 if difference.change == Change::Widened {
                     self.gains.push(line);
