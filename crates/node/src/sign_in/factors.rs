@@ -167,7 +167,7 @@ pub(super) async fn recovery_codes(r: &Request<'_>) -> Outcome {
     let hashes = codes.iter().map(|code| recovery_hash(entity, code)).collect();
     let command = me.command(SignInChange::SetRecoveryCodes(RecoveryCodes { hashes }));
     match me
-        .change(r, "tidegate:CreateRecoveryCodes", command.clone(), async { Ok(command) })
+        .change(r, "signin:RecoveryCodesUpdated", command.clone(), async { Ok(command) })
         .await?
     {
         Some(problem) => page(&Confirm {

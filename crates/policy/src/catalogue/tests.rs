@@ -17,7 +17,7 @@ fn lines(kind: &str) -> usize {
 fn every_line_of_the_reference_is_read() {
     let count = |of: fn(&Service) -> usize| services().iter().map(of).sum::<usize>();
     assert_eq!((lines("S"), services().len()), (446, 446));
-    assert_eq!((lines("A"), count(|s| s.actions().len())), (20_501, 20_495));
+    assert_eq!((lines("A"), count(|s| s.actions().len())), (20_501, 20_501));
     assert_eq!((lines("R"), count(|s| s.resource_types().len())), (2173, 2173));
     assert_eq!((lines("K"), count(|s| s.condition_keys().len())), (2347, 2347));
     let all = ["S", "A", "R", "K"].map(lines).iter().sum::<usize>();

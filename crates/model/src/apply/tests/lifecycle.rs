@@ -122,11 +122,7 @@ fn a_session_that_is_older_than_the_account_is_void() {
 fn a_renamed_user_is_found_by_her_id_in_any_order_of_records() {
     let mut world = World::new();
     world.root(create_user("eve")).unwrap();
-    let rename = crate::command::UpdateUser {
-        name: "eve".into(),
-        new_name: "ada".into(),
-        ..Default::default()
-    };
+    let rename = UpdateUser { name: "eve".into(), new_name: "ada".into(), ..Default::default() };
     world.root(Command::UpdateUser(rename)).unwrap();
     world.check_fold();
 }
