@@ -9,7 +9,7 @@ use prost::Message as _;
 use rusqlite::Connection;
 use tidegate_audit::{BadBlock, Event, Filter, Found};
 
-use crate::{Archive, Result, block, rows};
+use crate::{Archive, Result, block, rows, value};
 
 /// A page ends early after so many blocks.
 const BLOCKS_OF_PAGE: usize = if cfg!(test) { 8 } else { 512 };
@@ -17,6 +17,11 @@ const BLOCKS_OF_PAGE: usize = if cfg!(test) { 8 } else { 512 };
 const OF_NODE_MAX: usize = if cfg!(test) { 64 } else { 2_048 };
 /// A page ends at this size, well below the 4 MiB that gRPC clients take.
 const PAGE_BYTES: usize = 256 << 10;
+/// So many blocks are looked up one by one. A scan would read the 64 or more of a full epoch.
+const PROBES_MAX: usize = if cfg!(test) { 2 } else { 16 };
+
+/// Rows of blocks, each with the places of some of its events.
+type Places = BTreeMap<u64, Vec<u8>>;
 
 /// A place in the order of events: a time, and a hash among the events of that millisecond.
 pub type Cursor = (u64, u64);
@@ -36,31 +41,65 @@ enum Closed {
     Block { row: u64, node: u64, places: Vec<u8> },
 }
 
+/// The events of an epoch that have a term.
+fn scan(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
+    let sql = "SELECT row, places FROM terms WHERE epoch = ? AND term = ?";
+    Ok(rows(db, sql, (epoch, term))?.into_iter().collect())
+}
+
+/// Keeps the events that also have this term.
+fn narrow(db: &Connection, epoch: u64, term: i64, found: &mut Places) -> Result<()> {
+    let sql = "SELECT places FROM terms WHERE epoch = ? AND term = ? AND row = ?";
+    let mut scanned = (found.len() > PROBES_MAX).then(|| scan(db, epoch, term)).transpose()?;
+    for (row, places) in &mut *found {
+        let others = match &mut scanned {
+            Some(scanned) => scanned.remove(row),
+            None => value(db, sql, (epoch, term, row))?,
+        };
+        let others = others.unwrap_or_default();
+        places.retain(|place| others.binary_search(place).is_ok());
+    }
+    found.retain(|_, places| !places.is_empty());
+    Ok(())
+}
+
+/// The events of an epoch that have all terms; `None`: there are no terms. It moves the first term to
+/// the end if that is in many blocks, so that later epochs begin with a rare one.
+fn matching(db: &Connection, epoch: u64, terms: &mut [i64]) -> Result<Option<Places>> {
+    let Some((first, rest)) = terms.split_first() else { return Ok(None) };
+    let mut found = scan(db, epoch, *first)?;
+    let is_common = found.len() > PROBES_MAX;
+    for term in rest {
+        narrow(db, epoch, *term, &mut found)?;
+    }
+    if is_common {
+        terms.rotate_left(1);
+    }
+    Ok(Some(found))
+}
+
 /// The blocks of an epoch that may hold a match between two times, with the places of those events.
 fn candidates(
-    db: &Connection,
+    db: &mut Connection,
     epoch: u64,
-    terms: &[i64],
+    terms: &mut [i64],
     (from, to): (u64, u64),
 ) -> Result<Vec<(u64, Closed)>> {
-    let mut found: Option<BTreeMap<u64, Vec<u8>>> = None;
-    for term in terms {
-        let sql = "SELECT row, places FROM terms WHERE epoch = ? AND term = ?";
-        let mut next: Vec<(u64, Vec<u8>)> = rows(db, sql, (epoch, term))?;
-        if let Some(found) = &found {
-            next.retain_mut(|(row, places)| {
-                let Some(before) = found.get(row) else { return false };
-                places.retain(|place| before.binary_search(place).is_ok());
-                !places.is_empty()
-            });
+    // Outside a transaction each probe would lock the file anew.
+    let db = db.transaction()?;
+    let mut found = matching(&db, epoch, terms)?;
+    let mut blocks = Vec::new();
+    if let Some(few) = found.as_ref().filter(|found| found.len() <= PROBES_MAX) {
+        let sql =
+            "SELECT newest, row, node FROM blocks WHERE row = ? AND newest >= ? AND oldest <= ?";
+        for row in few.keys() {
+            blocks.extend(rows::<(u64, u64, u64)>(&db, sql, (row, from, to))?);
         }
-        if next.is_empty() {
-            return Ok(Vec::new());
-        }
-        found = Some(next.into_iter().collect());
+    } else {
+        let sql =
+            "SELECT newest, row, node FROM blocks WHERE epoch = ? AND newest >= ? AND oldest <= ?";
+        blocks = rows(&db, sql, (epoch, from, to))?;
     }
-    let sql =
-        "SELECT newest, row, node FROM blocks WHERE epoch = ? AND newest >= ? AND oldest <= ?";
     let closed = |(newest, row, node)| {
         let places = match &mut found {
             Some(found) => found.remove(&row)?,
@@ -68,7 +107,7 @@ fn candidates(
         };
         Some((newest, Closed::Block { row, node, places }))
     };
-    Ok(rows(db, sql, (epoch, from, to))?.into_iter().filter_map(closed).collect())
+    Ok(blocks.into_iter().filter_map(closed).collect())
 }
 
 fn page(best: BTreeMap<Cursor, Found>, limit: usize, stopped: Option<Cursor>) -> Page {
@@ -100,7 +139,7 @@ impl Archive {
             (*filter.times.start()).min(u64::MAX / 2),
             last.min(*filter.times.end()).min(u64::MAX / 2),
         );
-        let terms: Vec<i64> =
+        let mut terms: Vec<i64> =
             filter.attributes.iter().map(|(a, value)| a.term(filter.account, value)).collect();
         let sql = "SELECT newest, epoch, is_indexed FROM epochs WHERE newest >= ? AND oldest <= ?";
         let epochs = rows(&self.reader(), sql, times)?.into_iter();
@@ -123,9 +162,9 @@ impl Archive {
                 Closed::Block { row, node, places } => (row, node, places),
                 Closed::Epoch { epoch, is_indexed } => {
                     heap.extend(candidates(
-                        &self.reader(),
+                        &mut self.reader(),
                         epoch,
-                        if is_indexed { &terms } else { &[] },
+                        if is_indexed { &mut terms } else { &mut [] },
                         times,
                     )?);
                     continue;
