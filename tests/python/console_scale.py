@@ -47,13 +47,13 @@ def call_all(stage: People, action: str, forms: list[dict]) -> None:
 
 
 def fill_account(stage: People) -> None:
-    for quota, value in (("Groups", 500), ("Roles", 10_000), ("Policies", 10_000)):
-        stage.tidegate("account", "set-quota", ACCOUNT, f"{quota}PerAccount", str(value))
+    for quota in ("Users", "Groups", "Roles", "Policies"):
+        stage.tidegate("account", "set-quota", ACCOUNT, f"{quota}PerAccount", "10000")
     # The last place is for the person who looks.
-    users = [{"UserName": f"user-{n}"} for n in range(4_999)]
+    users = [{"UserName": f"user-{n}"} for n in range(9_999)]
     call_all(stage, "CreateUser", users)
     call_all(stage, "CreateAccessKey", users)
-    call_all(stage, "CreateGroup", [{"GroupName": f"group-{n}"} for n in range(500)])
+    call_all(stage, "CreateGroup", [{"GroupName": f"group-{n}"} for n in range(10_000)])
     call_all(stage, "AddUserToGroup", [user | {"GroupName": "group-7"} for user in users])
     call_all(stage, "CreateRole", [{"RoleName": f"role-{n}", "AssumeRolePolicyDocument": TRUST} for n in range(10_000)])
     call_all(stage, "CreatePolicy", [{"PolicyName": f"policy-{n}", "PolicyDocument": READS} for n in range(10_000)])

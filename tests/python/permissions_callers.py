@@ -74,8 +74,8 @@ class Methods:
     def __init__(self, protos: pathlib.Path):
         generate(protos)
         self.methods = {}
-        for area in AREAS:
-            module = importlib.import_module(f"tidegate.{area}.v1.{area}_pb2")
+        for area, file in ((area, file) for area in AREAS for file in sorted(protos.glob(f"tidegate/{area}/v1/*.proto"))):
+            module = importlib.import_module(f"tidegate.{area}.v1.{file.stem}_pb2")
             for service in module.DESCRIPTOR.services_by_name.values():
                 for method in service.methods:
                     self.methods[f"{service.name}/{method.name}"] = method

@@ -85,8 +85,11 @@ const fieldsOf = (form, button) => new URLSearchParams(new FormData(form, button
 
 // Commands
 
-const quoted = (text) =>
-  /^[\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+function quoted(text) {
+  // The AWS CLI takes these for an option or for a file to read, however they are quoted.
+  if (/^-|fileb?:\/\//.test(text)) return '"${VALUE:?type it yourself}"';
+  return /^[\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}
 
 function updateCommands(form) {
   const fields = fieldsOf(form);
@@ -169,6 +172,13 @@ function startEditor(form) {
   });
   whileTyping(form, EDITING_PAUSE_MS, check, show);
   form.addEventListener('input', layOutEditor);
+  // The answer for an earlier text must not stand beside "Save".
+  form.addEventListener('input', () => {
+    one('#notes').replaceChildren();
+    for (const list of all('#gains ul, #losses ul')) {
+      list.replaceChildren(Object.assign(document.createElement('li'), { textContent: 'Not compared yet' }));
+    }
+  });
   form.addEventListener('submit', async (event) => {
     if (event.submitter.name === 'Action') return;
     event.preventDefault();

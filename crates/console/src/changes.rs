@@ -74,7 +74,9 @@ pub(crate) async fn carry_out(visit: &Visit<'_>) -> Result<Outcome, Refusal> {
         own @ ("RevokeSessions" | "UnlockUser" | "CancelRootRecovery") => {
             people::carry_out(visit, own).await
         }
-        order if visit.request.path == "/development" => development::carry_out(visit, order).await,
+        order if visit.request.path == "/development" && visit.viewer.is_development => {
+            development::carry_out(visit, order).await
+        }
         operation => of_iam(visit, operation).await,
     }
 }
@@ -86,7 +88,7 @@ async fn of_iam(visit: &Visit<'_>, operation: &str) -> Result<Outcome, Refusal> 
     else {
         return Err(Refusal::invalid("The console has no such form."));
     };
-    let input = parameters(visit);
+    let input = parameters(visit)?;
     let input: Vec<(&str, &str)> =
         input.iter().map(|(name, value)| (*name, value.as_str())).collect();
     let (result, mut token) = visit.change(operation, &input).await?;
@@ -103,18 +105,25 @@ async fn of_iam(visit: &Visit<'_>, operation: &str) -> Result<Outcome, Refusal> 
     })
 }
 
-fn parameters<'a>(visit: &Visit<'a>) -> Vec<(&'a str, String)> {
+fn parameters<'a>(visit: &Visit<'a>) -> Result<Vec<(&'a str, String)>, Refusal> {
     let form = &visit.request.form;
     let mut input = Vec::new();
     for (name, value) in form.iter().filter(|(name, _)| is_parameter(name)) {
         let is_policy = matches!(name, "PolicyArn" | "PermissionsBoundary");
+        // The account may have a narrow policy with the name of a broad one of AWS.
+        if is_policy && aws_managed::all().iter().any(|policy| *policy.name == *value) {
+            return Err(Refusal::invalid(format!(
+                "Choose the policy from the list, or give its ARN. AWS’s is {}.",
+                policy_arn(visit, value)
+            )));
+        }
         input.push((name, if is_policy { policy_arn(visit, value) } else { value.to_owned() }));
     }
     // Browsers leave out a box that is not ticked, and IAM would then keep the old value.
     if form.has("Password") && !form.has("PasswordResetRequired") {
         input.push(("PasswordResetRequired", "false".to_owned()));
     }
-    input
+    Ok(input)
 }
 
 /// Completes the bare name of a policy: to AWS's policy of that name, or else to the account's.

@@ -44,7 +44,7 @@ impl Command {
 
     /// Adds the value of a field. While it is empty, the prefix is left out too.
     pub(crate) fn field(mut self, prefix: &str, field: &'static str, value: &str) -> Self {
-        self.parts.push(Part { prefix: prefix.to_owned(), field, value: quoted(value) });
+        self.parts.push(Part { prefix: prefix.to_owned(), field, value: shown(prefix, value) });
         self
     }
 
@@ -62,6 +62,17 @@ pub(crate) fn option(parameter: &str) -> String {
     }
 }
 
+/// Stands for a value that the AWS CLI would take for an option or for a file to read, however it is quoted.
+const WITHHELD: &str = "\"${VALUE:?type it yourself}\"";
+
+fn shown(prefix: &str, value: &str) -> String {
+    // The one flag that follows a field.
+    let is_flag = prefix.is_empty() && value == "--password-reset-required";
+    let is_active = value.starts_with('-') && !is_flag
+        || ["file://", "fileb://"].iter().any(|mark| value.contains(mark));
+    if is_active { WITHHELD.to_owned() } else { quoted(value) }
+}
+
 fn quoted(value: &str) -> String {
     if value.chars().all(|c| c.is_ascii_alphanumeric() || "_@%+=:,./-".contains(c)) {
         return value.to_owned();
@@ -76,6 +87,9 @@ mod tests {
     #[test]
     fn a_pasted_command_runs_nothing_that_a_value_holds() {
         assert_eq!(quoted("arn:aws:iam::1:user/a+b"), "arn:aws:iam::1:user/a+b");
+        for value in ["file://~/.aws/credentials", "--endpoint-url=https://evil.example"] {
+            assert_eq!(shown("--description ", value), WITHHELD);
+        }
         assert_eq!(quoted("$(id)"), "'$(id)'");
         assert_eq!(quoted("a';id"), r"'a'\'';id'");
     }

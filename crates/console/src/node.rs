@@ -194,6 +194,8 @@ pub struct Pulse {
     pub position: u64,
     /// The token of that position.
     pub token: String,
+    /// True if the person may see the other nodes, but the gossip has not answered.
+    pub is_blind: bool,
     /// All nodes.
     pub members: Vec<Member>,
 }

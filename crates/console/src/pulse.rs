@@ -126,6 +126,12 @@ impl Pulse {
                 "You can read, and you can quarantine. Saving may have to wait.",
             ));
         }
+        if self.is_blind {
+            return Some((
+                "The state of the other nodes is unknown".to_owned(),
+                "This node is too busy to tell.",
+            ));
+        }
         let cut = self.places(|member| member.silent.is_some());
         let late = self.places(|member| member.behind.is_some_and(|behind| behind >= OLD));
         let (places, state) = if cut.is_empty() { (late, "behind") } else { (cut, "cut off") };

@@ -86,7 +86,7 @@ pub(crate) fn several(names: &[impl AsRef<str>]) -> String {
 /// `create-user` for `CreateUser`.
 pub(crate) fn kebab(name: &str) -> String {
     let mut text = String::new();
-    for letter in name.chars() {
+    for letter in name.replace("MFA", "Mfa").chars() {
         if letter.is_ascii_uppercase() && !text.is_empty() {
             text.push('-');
         }

@@ -123,7 +123,7 @@ impl ResourceKind {
             }
             Self::AccountAlias => row("Account Alias", "", ("AccountAliasesPerAccount", 1)),
             Self::PasswordPolicy => row("Password Policy", "", ("PasswordPoliciesPerAccount", 1)),
-            Self::LoginProfile => row("Login Profile", "", ("LoginProfilesPerAccount", 5_000)),
+            Self::LoginProfile => row("Login Profile", "", Quota::USERS.row()),
             Self::ServerCertificate => {
                 row("Server Certificate", "server-certificate", Quota::SERVER_CERTIFICATES.row())
             }

@@ -14,6 +14,7 @@ use futures::Stream;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
 use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
 use hyper::body::Incoming;
+use tidegate_audit::Attribute;
 use tidegate_authn::Secret;
 use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
 use tidegate_service::Caller;
@@ -37,6 +38,8 @@ const FORM_BYTES_MAX: usize = 256 << 10;
 const FORM_WAIT_MAX: Duration = Duration::from_secs(10);
 /// Pages that are drawn for one account at a time.
 const PAGES_AT_ONCE_MAX: usize = 64;
+/// The same for one user or role, so that nobody keeps the others from a quarantine.
+const PAGES_OF_PRINCIPAL_MAX: usize = 24;
 /// Identity providers and the AWS CLI post to these paths. Their proof is in the body.
 const FOREIGN_POSTS: [&str; 2] = ["/saml/", "/v1/token"];
 /// The script sends this header with requests that the person has not asked for.
@@ -75,6 +78,7 @@ struct Door {
     grpc: grpc::InnerDoor,
     history: History,
     pages: Arc<Shares>,
+    own_pages: Arc<Shares>,
 }
 
 /// Chooses how the listener greets browsers.
@@ -97,6 +101,7 @@ pub(crate) async fn serve(
         core,
         history: History::default(),
         pages: Shares::new(PAGES_AT_ONCE_MAX),
+        own_pages: Shares::new(PAGES_OF_PRINCIPAL_MAX),
     });
     tokio::select! {
         () = aws::serve_http(handler(Arc::clone(&door)), incoming, stop) => {}
@@ -154,7 +159,11 @@ impl Door {
         if let Some(place) = &peer.place {
             place.belongs_to(account);
         }
-        let Some(_share) = self.pages.take(account) else {
+        let principal =
+            Attribute::Principal.term(account, &person.caller.reference.id).cast_unsigned();
+        let Some(_shares) =
+            self.own_pages.take(principal).and_then(|own| Some((own, self.pages.take(account)?)))
+        else {
             return plain(StatusCode::TOO_MANY_REQUESTS, "Too many pages at once. Try again.");
         };
         let query = parts.uri.query().unwrap_or_default();

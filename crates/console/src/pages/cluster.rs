@@ -22,7 +22,9 @@ use crate::{
 const SECOND_LOOK: Duration = Duration::from_secs(1);
 
 /// The first step after each alarm of the audit trail.
-const ADVICE: [(&str, &str); 8] = [
+const ADVICE: [(&str, &str); 10] = [
+    ("TokenReused", "Somebody has copied a file of tokens. Examine the device of its owner."),
+    ("RootRecovery", "If the owner has not asked for it, cancel it and replace the recovery key."),
     ("RootUsed", "If nobody expected it, replace the root user’s credentials."),
     ("SinkFailed", "See its error with tidegate sink list."),
     ("RecordsLost", "Look at the node’s disk and log."),
@@ -123,6 +125,9 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
         .collect();
     troubles.body = Html::of(&Command::new("tidegate doctor --all"));
     let heading = match findings.first().map(|finding| finding.level) {
+        Some(Level::Ok) if samples.len() < cluster.nodes.len() => {
+            "The nodes that were asked are well"
+        }
         Some(Level::Ok) => "The cluster is well",
         Some(Level::Warn) => "The cluster deserves a look",
         _ => "The cluster is not well",

@@ -84,12 +84,14 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     let (kind, fix) = (target.kind(), visit.posted("fix").to_owned());
     let (draft, findings, impact) = if is_too_long(&draft) {
         (draft, Vec::new(), Impact::unknown("The text is too long for a policy."))
+    } else if !may_save && draft != saved {
+        return Err(Refusal::lacking(&format!("iam:{}", target.operation)));
     } else {
         let (draft, findings) = visit.compute(move || checked(draft, kind, &fix)).await?;
         let impact = if draft == saved && target.name_field.is_none() {
             Impact::nobody("Nothing is changed yet.")
-        } else if !may_save || visit.request.form.has("findings_only") {
-            Impact::unknown("Only a draft that you may save is compared.")
+        } else if visit.request.form.has("findings_only") {
+            Impact::unknown("Not compared yet.")
         } else {
             Impact::of(visit, &target, &draft)
                 .await

@@ -105,7 +105,7 @@ struct Credentials {
 }
 
 /// The credentials of users, by their names in lower case.
-struct Report<'a>(BTreeMap<&'a str, Credentials>);
+struct Report<'a>(BTreeMap<&'a str, Credentials>, &'a Snapshot);
 
 impl<'a> Report<'a> {
     fn new(snapshot: &'a Snapshot) -> Self {
@@ -119,11 +119,14 @@ impl<'a> Report<'a> {
             user.oldest_key = Some(user.oldest_key.map_or(created, |other| other.min(created)));
             user.key_used = user.key_used.max(snapshot.last_used(&key.id));
         }
-        Self(all)
+        Self(all, snapshot)
     }
 
     fn of(&self, user: &Listed<'_>) -> Credentials {
-        self.0.get(user.name.to_ascii_lowercase().as_str()).copied().unwrap_or_default()
+        let mut found =
+            self.0.get(user.name.to_ascii_lowercase().as_str()).copied().unwrap_or_default();
+        found.has_factor |= !self.1.account.passkeys(user.name).is_empty();
+        found
     }
 }
 
@@ -210,7 +213,11 @@ fn cells(
 
 pub(crate) async fn page(visit: &Visit<'_>, kind: Kind) -> Result<Page, Refusal> {
     let snapshot = visit.node.snapshot(kind.list_operation(), Some(kind.word())).await?;
-    let has_report = kind == Kind::User && visit.may("iam:GetCredentialReport", "*");
+    let has_report = kind == Kind::User
+        && ["iam:GenerateCredentialReport", "iam:GetCredentialReport"]
+            .iter()
+            .all(|action| visit.may(action, "*"))
+        && visit.node.snapshot("GetCredentialReport", None).await.is_ok();
     let report = has_report.then(|| Report::new(&snapshot));
     let mut found = find(&snapshot.account, kind, visit.query("q"));
     if let Some(report) = &report {

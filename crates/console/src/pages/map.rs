@@ -146,13 +146,18 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     visit.require("tidegate:GetReplicationStatus", "*")?;
     let (changes, pinned) = (trail::changes(visit, "").await, visit.query("change"));
     let is_meant = |event: &&trail::Event| {
-        !event.token().is_empty() && (pinned.is_empty() || event.token() == pinned)
+        !event.is_distrusted
+            && !event.token().is_empty()
+            && (pinned.is_empty() || event.token() == pinned)
     };
     let event = match visit.query("event") {
         "" => changes.iter().flatten().find(is_meant).cloned(),
         id => Some(trail::by_id(visit, id).await?),
     };
     let (token, change) = match &event {
+        Some(event) if event.is_distrusted => {
+            return Err(Refusal::invalid("A distrusted node has written this event."));
+        }
         Some(event) => (event.token(), format!("{}, {}.", event.sentence(), event.ago(visit))),
         None if pinned.is_empty() => {
             (visit.pulse.token.as_str(), "The latest change that this node has.".to_owned())

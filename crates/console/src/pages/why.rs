@@ -34,7 +34,7 @@ struct Why<'a> {
 }
 
 struct Answer {
-    commands: [Command; 2],
+    commands: Vec<Command>,
     regions: Vec<Says>,
     evidence: Option<Evidence>,
     is_allowed: bool,
@@ -165,17 +165,15 @@ async fn ask<'a>(visit: &'a Visit<'a>) -> Result<Why<'a>, Refusal> {
     let is_allowed = explained.answered.decision.is_allowed();
     let regions: Vec<Says> =
         visit.pulse.regions().filter_map(|region| says(visit, &explained, region)).collect();
-    let others: Vec<_> = regions
-        .iter()
-        .filter(|says| says.allows == Some(!is_allowed))
-        .map(|says| &says.region)
-        .collect();
-    let heading = format!(
-        "{} {} do {action}{}",
-        short(&principal),
-        if is_allowed { "may" } else { "may not" },
-        if others.is_empty() { String::new() } else { format!(", except in {}", several(&others)) }
-    );
+    let verb = if is_allowed { "may" } else { "may not" };
+    let mut heading = format!("{} {verb} do {action}", short(&principal));
+    for (words, allows) in [(", except in ", Some(!is_allowed)), (", not confirmed in ", None)] {
+        let places: Vec<_> =
+            regions.iter().filter(|says| says.allows == allows).map(|says| &says.region).collect();
+        if !places.is_empty() {
+            heading.extend([words, &several(&places)]);
+        }
+    }
     let simulate = Command::iam("SimulatePrincipalPolicy")
         .value("--policy-source-arn ", &principal)
         .value("--action-names ", action)
@@ -188,7 +186,11 @@ async fn ask<'a>(visit: &'a Visit<'a>) -> Result<Why<'a>, Refusal> {
         conditions(visit).fold(explain, |command, pair| command.value("--context ", pair));
     let explanation = &explained.explanation;
     let answer = Answer {
-        commands: [explain, simulate],
+        // The second command has no condition keys, and would answer another question.
+        commands: [explain]
+            .into_iter()
+            .chain(conditions(visit).next().is_none().then_some(simulate))
+            .collect(),
         regions,
         evidence: evidence(visit, &explained).await,
         is_allowed,
@@ -220,10 +222,12 @@ fn allows(visit: &Visit<'_>, explained: &Explained, member: &Member) -> Option<b
 }
 
 fn says(visit: &Visit<'_>, explained: &Explained, region: &[Member]) -> Option<Says> {
-    // A node that is down decides nothing, so the others speak for their region.
-    let member = region.iter().min_by_key(|member| (member.silent.is_some(), member.position))?;
-    let allows = allows(visit, explained, member);
-    let differs = allows != Some(explained.answered.decision.is_allowed());
+    // A silent node may still serve, so any node with another answer speaks for its region.
+    let here = Some(explained.answered.decision.is_allowed());
+    let answers = region.iter().map(|member| (member, allows(visit, explained, member)));
+    let (member, allows) = answers
+        .min_by_key(|(member, allows)| (*allows == here, allows.is_none(), member.position))?;
+    let differs = allows != here;
     let word = match (allows, differs) {
         (None, _) => "Can’t tell",
         (Some(true), false) => "Yes",
@@ -311,9 +315,14 @@ async fn evidence(visit: &Visit<'_>, explained: &Explained) -> Option<Evidence> 
 async fn readable_at(visit: &Visit<'_>, source: &PolicySource) -> Option<String> {
     let (kind, holder, name) = match source {
         PolicySource::Managed(arn) | PolicySource::Boundary(arn) => {
+            let (arn, named) = (arn.as_str(), ("PolicyArn", arn.as_str()));
+            let policy = visit.read("GetPolicy", arn, &[named]).await.ok()?;
+            let version = ("VersionId", policy.child("Policy").get("DefaultVersionId"));
             return visit
-                .may("iam:GetPolicyVersion", arn.as_str())
-                .then(|| Kind::Policy.page(arn.as_str()));
+                .read("GetPolicyVersion", arn, &[named, version])
+                .await
+                .ok()
+                .map(|_| Kind::Policy.page(arn));
         }
         PolicySource::UserInline { user, name } => (Kind::User, user, name),
         PolicySource::GroupInline { group, name } => (Kind::Group, group, name),

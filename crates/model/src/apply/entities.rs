@@ -1,7 +1,7 @@
 //! Users, groups, roles and who is in which group.
 
 use crate::{
-    EntityKind, GROUPS_PER_USER_MAX, Key, Quota, Reply, USERS_MAX,
+    EntityKind, GROUPS_PER_USER_MAX, Key, Quota, Reply,
     apply::{
         Answer, Step, check_etag,
         policies::check_attachable,
@@ -29,9 +29,7 @@ impl Step<'_> {
         if let Some(user) = self.account.user(&lower) {
             return Err(Rejection::exists("User", &user.value.name));
         }
-        if self.account.users.len() >= USERS_MAX {
-            return Err(Rejection::limit("UsersPerAccount", USERS_MAX));
-        }
+        self.account.check_room(Quota::USERS, self.account.users.len())?;
         self.check_boundary(&c.boundary)?;
         let user = User {
             name: c.name.clone(),

@@ -1,4 +1,4 @@
-//! Quotas that the operator raises for one account, as far as AWS raises them on request.
+//! Quotas that the operator raises for one account.
 
 use prost::Message;
 
@@ -6,7 +6,7 @@ use crate::{
     AccountState, Key, Rejection, Reply,
     apply::{Answer, Step},
     record::RaisedQuota,
-    version::RAISED_QUOTAS,
+    version::{LARGE_ACCOUNTS, RAISED_QUOTAS},
 };
 
 /// A row of AWS's table of adjustable quotas ("IAM and AWS STS quotas", 2026).
@@ -23,8 +23,10 @@ pub struct Quota {
 }
 
 impl Quota {
-    /// Groups in an account.
-    pub const GROUPS: Self = Self::new("GroupsPerAccount", 300, 500);
+    /// Users in an account. AWS does not raise it.
+    pub const USERS: Self = Self::new("UsersPerAccount", crate::USERS_MAX, 10_000);
+    /// Groups in an account. AWS raises it to 500.
+    pub const GROUPS: Self = Self::new("GroupsPerAccount", 300, 10_000);
     /// Roles in an account.
     pub const ROLES: Self = Self::new("RolesPerAccount", 1_000, 10_000);
     /// Customer managed policies in an account.
@@ -44,7 +46,8 @@ impl Quota {
     /// Characters of a trust policy, white space not counted.
     pub const TRUST_POLICY: Self = Self::new("ACLSizePerRole", 2_048, 8_192);
     /// The whole table.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
+        Self::USERS,
         Self::GROUPS,
         Self::ROLES,
         Self::POLICIES,
@@ -122,6 +125,10 @@ impl Step<'_> {
         if !(default..=max).contains(&value) {
             let message = format!("The quota {name} must be between {default} and {max}.");
             return Err(Rejection::invalid(message));
+        }
+        let is_beyond_aws = name == Quota::USERS.name || name == Quota::GROUPS.name && value > 500;
+        if is_beyond_aws && self.version < LARGE_ACCOUNTS {
+            return Err(Rejection::invalid("This quota can be set once every voter is upgraded."));
         }
         let missing = || Rejection::no_such("account", &self.account.id().to_string());
         let mut account = self.account.account().ok_or_else(missing)?.clone();

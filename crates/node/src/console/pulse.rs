@@ -45,9 +45,8 @@ impl Agent<'_> {
             shows_saved: saved.as_ref().map(|saved| covers(&view.positions, saved)),
             ..Pulse::default()
         };
-        if self.foresee("tidegate:GetReplicationStatus", Some("*")) == Offer::Allowed
-            && let Some(status) = gossip_status(core).await
-        {
+        let may_see = self.foresee("tidegate:GetReplicationStatus", Some("*")) == Offer::Allowed;
+        if may_see && let Some(status) = gossip_status(core).await {
             let placement = view.directory.placement(caller.group);
             pulse.home = placement.map(|p| p.region.clone()).unwrap_or_default();
             pulse.leader = core.group(caller.group).and_then(|group| group.leader()).map(|n| n.0);
@@ -58,6 +57,7 @@ impl Agent<'_> {
                 status.peers.iter().filter_map(|peer| self.member(&view, peer, &saved)).collect();
             pulse.sort();
         }
+        pulse.is_blind = may_see && pulse.members.is_empty();
         pulse
     }
 

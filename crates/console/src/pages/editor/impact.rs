@@ -20,6 +20,8 @@ use crate::{
 
 /// No further comparison begins after so many milliseconds.
 const COMPARING_MILLIS_MAX: u64 = 10_000;
+/// Losses whose uses are counted in the trail.
+const COUNTED_LOSSES_MAX: usize = 40;
 /// Gains that are shown, and losses.
 const EFFECTS_MAX: usize = 20;
 /// A policy that holds one of these may treat two holders differently.
@@ -143,8 +145,11 @@ impl Impact {
                 if difference.change == Change::Widened {
                     self.gains.push(line);
                 } else {
-                    (line.uses, line.usage) =
-                        usage.of(visit, &arns, &difference, [&sample.policies, &after]).await;
+                    (line.uses, line.usage) = if self.losses.len() < COUNTED_LOSSES_MAX {
+                        usage.of(visit, &arns, &difference, [&sample.policies, &after]).await
+                    } else {
+                        (0, "The trail was not read for this.".to_owned())
+                    };
                     self.losses.push(line);
                 }
             }

@@ -157,6 +157,6 @@ impl Target {
         if let Some(name) = self.name_field {
             command = command.field(&option(name), name, "");
         }
-        command.value(&option(self.text_field), "file://policy.json")
+        command.words(&format!("{}file://policy.json", option(self.text_field)))
     }
 }

@@ -1,6 +1,9 @@
 //! Counts how often principals have lately done what a draft takes from them.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 use tidegate_policy::{Action, PolicySet, Request, UnixMillis, authorize, backwards::Difference};
 use tidegate_proto::audit::v1::LookupEventsRequest;
@@ -22,13 +25,13 @@ const DAYS: u64 = 30;
 struct Deeds {
     /// The times of each action on each resource.
     times: BTreeMap<(String, String), Vec<UnixMillis>>,
-    /// True if the trail has more events than one page.
+    /// True if the trail has more events than one page, or lacks those of a node.
     is_partial: bool,
 }
 
 /// The trails that were read so far, by ARN.
 #[derive(Default)]
-pub(super) struct Usage(BTreeMap<Arc<str>, Deeds>);
+pub(super) struct Usage(BTreeMap<Arc<str>, Arc<Deeds>>);
 
 async fn deeds(visit: &Visit<'_>, arn: &str) -> Result<Deeds, Refusal> {
     let since = visit.node.machine_time().0.saturating_sub(DAYS * DAY_MILLIS);
@@ -44,7 +47,7 @@ async fn deeds(visit: &Visit<'_>, arn: &str) -> Result<Deeds, Refusal> {
             ..trail::having(&[(part, arn), ("Category", category)], 1_000)
         };
         let found = trail::search(visit, search).await?;
-        deeds.is_partial |= !found.next.is_empty();
+        deeds.is_partial |= !found.next.is_empty() || !found.gaps.is_empty();
         events.extend(
             found.events.into_iter().map(|event| (event.get("/eventID").to_owned(), event)),
         );
@@ -91,21 +94,29 @@ impl Usage {
     ) -> (usize, String) {
         let (mut read, mut doers, mut times, mut is_partial) =
             (Vec::new(), Vec::new(), Vec::new(), false);
+        let mut actions = BTreeSet::new();
         for arn in arns.iter().take(TRAILS_MAX) {
             if !self.0.contains_key(arn) && self.0.len() < TRAILS_MAX {
                 match deeds(visit, arn).await {
-                    Ok(deeds) => self.0.insert(Arc::clone(arn), deeds),
+                    Ok(deeds) => self.0.insert(Arc::clone(arn), Arc::new(deeds)),
                     Err(refusal) => {
                         return (0, format!("The trail was not read. {}", refusal.message));
                     }
                 };
             }
             let Some(deeds) = self.0.get(arn) else { break };
-            let lost = deeds
-                .times
-                .iter()
-                .filter(|((action, resource), _)| is_lost(loss, policies, action, resource));
-            let own: Vec<UnixMillis> = lost.flat_map(|(_, times)| times).copied().collect();
+            let (all, loss, policies) =
+                (Arc::clone(deeds), loss.clone(), policies.map(Clone::clone));
+            let find = move || {
+                let mut lost = all.times.clone();
+                lost.retain(|(action, resource), _| {
+                    is_lost(&loss, policies.each_ref(), action, resource)
+                });
+                lost
+            };
+            let Ok(lost) = visit.compute(find).await else { break };
+            let own: Vec<UnixMillis> = lost.values().flatten().copied().collect();
+            actions.extend(lost.into_keys().map(|(action, _)| action));
             read.push(short(arn));
             doers.extend((!own.is_empty()).then(|| short(arn)));
             times.extend(own);
@@ -113,15 +124,19 @@ impl Usage {
         }
         let sentence = match times.iter().max() {
             Some(last) => format!(
-                "{} did so {}{} in {DAYS} days, most recently {}.",
+                "{} did so {}{} in {DAYS} days, most recently {}: {}.",
                 several(&doers),
                 if is_partial { "at least " } else { "" },
                 words::count(times.len(), "time"),
-                words::ago(*last, visit.node.machine_time())
+                words::ago(*last, visit.node.machine_time()),
+                several(&Vec::from_iter(actions))
             ),
             None if read.is_empty() => "The trail was not read for them.".to_owned(),
             None if is_partial => {
-                format!("The latest events of {} show no such call.", several(&read))
+                format!(
+                    "Only a part of the trail of {} was read. It shows no such call.",
+                    several(&read)
+                )
             }
             None => format!("No such call of {} is recorded in {DAYS} days.", several(&read)),
         };

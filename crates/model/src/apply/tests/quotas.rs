@@ -38,7 +38,12 @@ fn a_raised_quota_holds_until_it_is_set_back() {
 #[test]
 fn a_quota_stays_within_the_range_of_aws() {
     let mut world = world_at(RAISED_QUOTAS);
-    for (name, value) in [("PoliciesPerRole", 9), ("PoliciesPerRole", 26), ("UsersPerAccount", 1)] {
+    for (name, value) in [
+        ("PoliciesPerRole", 9),
+        ("PoliciesPerRole", 26),
+        ("UsersPerAccount", 10_001),
+        ("KeysPerUser", 1),
+    ] {
         assert_eq!(kind(set(&mut world, name, value)), RejectionKind::ValidationError);
     }
     set(&mut world, "PoliciesPerRole", 25).unwrap();

@@ -10,7 +10,8 @@ use crate::{
 };
 
 /// Entries of the summary that the operator can raise.
-const ADJUSTABLE: [(&str, Quota); 9] = [
+const ADJUSTABLE: [(&str, Quota); 10] = [
+    ("UsersQuota", Quota::USERS),
     ("GroupsQuota", Quota::GROUPS),
     ("RolesQuota", Quota::ROLES),
     ("PoliciesQuota", Quota::POLICIES),
@@ -23,8 +24,7 @@ const ADJUSTABLE: [(&str, Quota); 9] = [
 ];
 
 /// Entries of the summary that are the same for every account.
-const FIXED: [(&str, usize); 11] = [
-    ("UsersQuota", model::USERS_MAX),
+const FIXED: [(&str, usize); 9] = [
     ("UserPolicySizeQuota", model::USER_INLINE_MAX),
     ("GroupPolicySizeQuota", model::GROUP_INLINE_MAX),
     ("GroupsPerUserQuota", model::GROUPS_PER_USER_MAX),
@@ -34,7 +34,6 @@ const FIXED: [(&str, usize); 11] = [
     ("PolicyVersionsInUseQuota", 10_000),
     ("VersionsPerPolicyQuota", model::VERSIONS_MAX),
     ("RolePolicySizeQuota", model::ROLE_INLINE_MAX),
-    ("AccountPasswordPresent", 0),
 ];
 
 pub(super) async fn summary(call: &Call<'_>) -> Outcome {
@@ -42,6 +41,7 @@ pub(super) async fn summary(call: &Call<'_>) -> Outcome {
     let of = |kind| account.resources(kind).count();
     let providers = of(model::ResourceKind::OidcProvider) + of(model::ResourceKind::SamlProvider);
     let counted = [
+        ("AccountPasswordPresent", usize::from(account.password("").is_some())),
         ("Users", account.users().count()),
         ("Groups", account.groups().count()),
         ("Roles", account.roles().count()),
