@@ -169,7 +169,7 @@ fn of_sign_in(
     let mut all = Vec::new();
     for user in names.filter(|user| !is_denied(quarantine, state, user, "")) {
         let mut add = |action, what, command| {
-            all.push(may_list(caller, state, action, user).then_some(Remaining { what, command }))
+            all.push(may_list(caller, state, action, user).then_some(Remaining { what, command }));
         };
         if state.person(user).is_some_and(|person| is_made(&person.password_makers)) {
             add(

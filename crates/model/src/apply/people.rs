@@ -146,13 +146,7 @@ impl Step<'_> {
                 self.put_body(account.id().as_str(), Body::SignInRules(Rules { is_pci: *is_pci }));
             }
             SignInChange::PutProvider(new) => self.put_provider(new)?,
-            SignInChange::DeleteProvider(name) => {
-                account
-                    .resource(ResourceKind::SignInProvider, name)
-                    .ok_or_else(|| Rejection::no_such("provider", name))?;
-                self.delete_named(ResourceKind::SignInProvider, name);
-                self.end_sessions(|session| session.provider.eq_ignore_ascii_case(name));
-            }
+            SignInChange::DeleteProvider(name) => self.delete_provider(name)?,
             SignInChange::CancelRecovery(_) if !person.recovery.is_open(self.time) => {
                 return Err(Rejection::invalid(
                     "No order to recover this account's root user is open.",
@@ -221,6 +215,15 @@ impl Step<'_> {
             kind,
             Resource { name, id: new.id.clone(), created: self.time, body, ..Resource::default() },
         );
+        Ok(())
+    }
+
+    fn delete_provider(&mut self, name: &str) -> Result<(), Rejection> {
+        self.account
+            .resource(ResourceKind::SignInProvider, name)
+            .ok_or_else(|| Rejection::no_such("provider", name))?;
+        self.delete_named(ResourceKind::SignInProvider, name);
+        self.end_sessions(|session| session.provider.eq_ignore_ascii_case(name));
         Ok(())
     }
 

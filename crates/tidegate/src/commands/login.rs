@@ -112,8 +112,8 @@ async fn from_browser(listener: TcpListener, url: &Url, state: String) -> Result
         .ok_or("nobody has signed in within ten minutes")?)
 }
 
-pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
-    let (model, console) = (profile::read(&globals.profile)?, console(args.console, globals)?);
+/// The place of the new profile. It never replaces one that holds a key.
+fn destination(model: &Profile, globals: &Globals) -> Result<PathBuf, Failure> {
     let beside = || {
         if model.login.is_some() {
             globals.profile.clone()
@@ -125,6 +125,12 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failu
     if path.exists() && profile::read(&path)?.login.is_none() {
         return Err(Usage(format!("`{}` exists already", path.display())).into());
     }
+    Ok(path)
+}
+
+pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
+    let (model, console) = (profile::read(&globals.profile)?, console(args.console, globals)?);
+    let path = destination(&model, globals)?;
     let listener = TcpListener::bind("127.0.0.1:0").await?;
     let (client, back) = if args.remote {
         ("cross-device", format!("{}/v1/sessions/confirmation", console.url))
