@@ -13,31 +13,31 @@ services:
   # eu-central-1
   n1:
     <<: *node
-    ports: ["127.0.0.1:7401:7401"]
+    ports: ["127.0.0.1:7401:7401", "127.0.0.1:7801:7801"]
     volumes: ["./cluster/n1:/etc/tidegate:ro", "n1:/var/lib/tidegate"]
     healthcheck: {test: ["CMD", "/usr/bin/tidegate", "health", "127.0.0.1:7601"], interval: 5s, timeout: 4s, retries: 12}
   # eu-central-1
   n2:
     <<: *node
-    ports: ["127.0.0.1:7402:7402"]
+    ports: ["127.0.0.1:7402:7402", "127.0.0.1:7802:7802"]
     volumes: ["./cluster/n2:/etc/tidegate:ro", "n2:/var/lib/tidegate"]
     healthcheck: {test: ["CMD", "/usr/bin/tidegate", "health", "127.0.0.1:7602"], interval: 5s, timeout: 4s, retries: 12}
   # eu-central-1
   n3:
     <<: *node
-    ports: ["127.0.0.1:7403:7403"]
+    ports: ["127.0.0.1:7403:7403", "127.0.0.1:7803:7803"]
     volumes: ["./cluster/n3:/etc/tidegate:ro", "n3:/var/lib/tidegate"]
     healthcheck: {test: ["CMD", "/usr/bin/tidegate", "health", "127.0.0.1:7603"], interval: 5s, timeout: 4s, retries: 12}
   # us-east-1
   n4:
     <<: *node
-    ports: ["127.0.0.1:7404:7404"]
+    ports: ["127.0.0.1:7404:7404", "127.0.0.1:7804:7804"]
     volumes: ["./cluster/n4:/etc/tidegate:ro", "n4:/var/lib/tidegate"]
     healthcheck: {test: ["CMD", "/usr/bin/tidegate", "health", "127.0.0.1:7604"], interval: 5s, timeout: 4s, retries: 12}
   # ap-southeast-2
   n5:
     <<: *node
-    ports: ["127.0.0.1:7405:7405"]
+    ports: ["127.0.0.1:7405:7405", "127.0.0.1:7805:7805"]
     volumes: ["./cluster/n5:/etc/tidegate:ro", "n5:/var/lib/tidegate"]
     healthcheck: {test: ["CMD", "/usr/bin/tidegate", "health", "127.0.0.1:7605"], interval: 5s, timeout: 4s, retries: 12}
 
