@@ -46,6 +46,9 @@ const SENTENCES: &[(&str, &str)] = &[
     ("Quarantine", "quarantined {it}"),
     ("LiftQuarantine", "lifted the quarantine of {it}"),
     ("RevokeSessions", "ended sessions of {it}"),
+    ("EnableMFADevice", "added a second factor for {it}"),
+    ("DeactivateMFADevice", "removed a second factor of {it}"),
+    ("ChangePassword", "chose a new password"),
     ("UnlockUser", "unlocked {it}"),
     ("VoidSessions", "ended the sessions of {it}"),
 ];
@@ -86,7 +89,11 @@ impl Event {
     }
 
     pub(crate) fn error(&self) -> &str {
-        self.get("/errorCode")
+        // As at AWS, a failed sign-in has a message and no code.
+        match self.get("/errorCode") {
+            "" => self.get("/errorMessage"),
+            code => code,
+        }
     }
 
     pub(crate) fn time(&self) -> UnixMillis {

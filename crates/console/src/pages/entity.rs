@@ -120,7 +120,9 @@ impl<'a> Entity<'a> {
         let mut sheet = Sheet { heading: name.to_owned(), lead, sections, ..Sheet::default() };
         if matches!(self.kind, Kind::User | Kind::Role) {
             let panel = quarantine::Panel::of(self).await;
+            let mut jump = format!("Stop {name} now");
             if panel.is_quarantined() {
+                "See or lift the quarantine".clone_into(&mut jump);
                 sheet.heading = format!("{name} is quarantined");
             }
             sheet.aside = Html::of(&panel);
@@ -133,7 +135,7 @@ impl<'a> Entity<'a> {
                     link("/audit", &[("who", arn), ("show", "all")]),
                     format!("What has {name} done?"),
                 ),
-                ("#quarantine".to_owned(), format!("Stop {name} now")),
+                ("#quarantine".to_owned(), jump),
             ];
         }
         sheet.into()

@@ -154,7 +154,7 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
         "" => changes.iter().flatten().find(is_meant).cloned(),
         id => Some(trail::by_id(visit, id).await?),
     };
-    let (token, change) = match &event {
+    let (token, mut change) = match &event {
         Some(event) if event.is_distrusted => {
             return Err(Refusal::invalid("A distrusted node has written this event."));
         }
@@ -164,6 +164,13 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
         }
         None => (pinned, "The change that was saved.".to_owned()),
     };
+    // A quarantine travels by another lane, and must not pass for the change that is drawn.
+    if changes.iter().flatten().next().is_some_and(|latest| latest.name() == "Quarantine") {
+        change.insert_str(
+            0,
+            "The reach of the latest quarantine stands on its target’s page. Drawn here: ",
+        );
+    }
     let pulse = visit.node.pulse(token).await;
     if pulse.members.is_empty() {
         return Err(Refusal::new(

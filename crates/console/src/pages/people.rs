@@ -189,7 +189,10 @@ pub(crate) async fn own(visit: &Visit<'_>) -> Vec<Html> {
         )));
     }
     if !profile.factors.is_empty() {
-        let codes = Row::new("Recovery codes", format!("{} left.", profile.recovery_codes));
+        let codes = Row::new(
+            "Recovery codes",
+            format!("You have {}.", words::count(profile.recovery_codes, "unused code")),
+        );
         section.rows.push(codes.action(to(
             "Make recovery codes",
             "/me/recovery-codes",

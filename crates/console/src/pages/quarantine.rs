@@ -74,7 +74,7 @@ impl<'a> Panel<'a> {
         let form = Form::new("Quarantine", "tidegate:Quarantine", &format!("Quarantine {name}"))
             .on(arn)
             .with("arn", arn)
-            .field(Field::text("reason", "Reason, shown with each refusal"))
+            .field(Field::text("reason", "Reason; its target can read it"))
             .field(Field::choice("length", "For", &LENGTHS.map(|(word, _)| word)).value("4h"))
             .command(
                 Command::new("tidegate quarantine add")

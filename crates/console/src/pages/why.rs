@@ -73,7 +73,7 @@ struct Remedy {
 pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     let blank =
         |heading: &str, lead| Why { visit, heading: heading.to_owned(), lead, answer: None };
-    let why = if visit.query("action").is_empty() {
+    let why = if !visit.query("action").contains(':') {
         blank(
             "Ask who may do what",
             "To read a file of a bucket is s3:GetObject. To list a bucket is s3:ListBucket."

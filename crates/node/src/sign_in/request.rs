@@ -37,6 +37,9 @@ impl Cookie {
         Self("__Host-tidegate-device", "SameSite=Strict; Max-Age=31536000");
     /// Ties the steps of a sign-in to one browser. It must come along when a provider's page posts.
     pub(super) const FLOW: Self = Self("__Host-tidegate-flow", "SameSite=None");
+    /// The account of the last sign-in, to fill in the form.
+    pub(super) const ACCOUNT: Self =
+        Self("__Host-tidegate-account", "SameSite=Lax; Max-Age=31536000");
     /// The page to show after the sign-in.
     pub(super) const NEXT: Self = Self("__Host-tidegate-next", "SameSite=None; Max-Age=600");
 }

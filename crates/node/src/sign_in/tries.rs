@@ -65,7 +65,11 @@ pub(super) fn first_page(r: &Request<'_>, problem: &str) -> Outcome {
         "changed" => "The password is changed, and all its sessions have ended.",
         _ => "",
     };
-    page(&FirstStep { name: name(r), lead, problem, ceremony: passkeys::ask(r) })
+    let mut name = name(r);
+    if name.account.is_empty() {
+        name.account = r.cookie(Cookie::ACCOUNT).unwrap_or_default();
+    }
+    page(&FirstStep { name, lead, problem, ceremony: passkeys::ask(r) })
 }
 
 /// Goes to the home of the account that the form names. Gives its number if it exists, and the user.
@@ -109,13 +113,12 @@ impl Candidate {
         self.state.person(&self.user).is_some_and(|person| person.knows(&self.device_hash()))
     }
 
-    fn is_free(&self, r: &Request<'_>) -> bool {
+    fn check_free(&self, r: &Request<'_>) -> Result<(), ServiceError> {
         sign_in::check_free(&r.core.views.load(), &self.state, &self.entity, UnixMillis(r.now()))
-            .is_ok()
     }
 
     fn may_try(&self, r: &Request<'_>) -> bool {
-        self.is_free(r)
+        self.check_free(r).is_ok()
             && !self
                 .state
                 .person(&self.user)
@@ -135,7 +138,7 @@ impl Candidate {
         self.state
             .person(&self.user)?
             .waiting(&ticket_hash(r, r.field("ticket")), r.now())
-            .filter(|_| self.is_free(r))
+            .filter(|_| self.check_free(r).is_ok())
     }
 
     fn identity(&self) -> Identity {
@@ -227,6 +230,7 @@ impl Candidate {
         };
         core.heavy.sign_ins.forgive(&self.source(r));
         r.set_cookie(Cookie::DEVICE, &self.device);
+        r.set_cookie(Cookie::ACCOUNT, account.as_str());
         beginning.welcome(r, token).await.map(Some)
     }
 
@@ -346,7 +350,7 @@ pub(super) async fn passkey(r: &Request<'_>) -> Outcome {
     let state = r.home(account).await?;
     let end = Instant::now() + FLOOR;
     let found = state.as_ref().and_then(|state| Candidate::find(r, state, &entity));
-    if let Some(who) = found.as_ref().filter(|who| who.is_free(r))
+    if let Some(who) = &found
         && let Some((passkey, used)) = passkeys::verify(r, &answer, who.state.passkeys(&who.user))
     {
         if !used.is_user_verified && r.field("ticket").is_empty() {
@@ -354,6 +358,10 @@ pub(super) async fn passkey(r: &Request<'_>) -> Outcome {
                 r,
                 "This passkey asks for no finger, face or PIN. Give your password first.",
             );
+        }
+        if let Err(quarantined) = who.check_free(r) {
+            record_failure(r, Some(account), Some(who), false);
+            return Err(quarantined.into());
         }
         let attempt = Attempt { factor: Some(Factor::Passkey(used)), ..who.next_attempt(r) };
         if let Some(reply) =
