@@ -218,14 +218,14 @@ pub(crate) async fn carry(
     let is_once = call.door() == Door::SignIn;
     let mut patience = if is_once { 3 * TRY } else { TRY };
     loop {
-        for node in core.candidates(group).into_iter().filter(|n| *n != core.me) {
+        let mut voters = core.candidates(group);
+        voters.sort_by_key(|voter| is_once && !crate::peer_door::hears(core, *voter));
+        for node in voters.into_iter().filter(|n| *n != core.me) {
             let left = end.saturating_sub(core.platform.monotonic());
             if left.is_zero() {
                 return Err(last);
             }
-            if is_once && !crate::peer_door::hears(core, node) {
-                continue;
-            }
+
             let wait = left.min(patience);
             let request = CarryRequest { call: Some(call.clone()) };
             let answer =

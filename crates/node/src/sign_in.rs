@@ -16,7 +16,7 @@ mod reply;
 mod request;
 mod tries;
 
-use std::net::IpAddr;
+use std::{net::IpAddr, time::Duration};
 
 use bytes::Bytes;
 use http::{HeaderValue, request::Parts};
@@ -38,6 +38,8 @@ use crate::{
 
 /// The header in which a voter names the change that it has made.
 const TOKEN: &str = "x-tidegate-token";
+/// A node without news of a group for this long does not try its voters.
+const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
 
 async fn route(r: &Request<'_>) -> Outcome {
     r.core.check_standing()?;
@@ -92,7 +94,11 @@ pub(crate) async fn serve(core: &Core, visit: &Visit) -> Option<Reply> {
 /// Has a voter answer, and waits until this node has the voter's change.
 async fn carry(r: &Request<'_>, to: carrying::Destination) -> Result<Reply, ServiceError> {
     let core = r.core;
-    if !core.candidates(to.group).into_iter().any(|voter| hears(core, voter)) {
+    // In a large cluster the news of a group may come by relays alone.
+    let age = core.gossip.staleness(core.platform.monotonic(), &[to.group]);
+    if age.is_none_or(|age| age > CUT_OFF_AFTER)
+        && !core.candidates(to.group).into_iter().any(|voter| hears(core, voter))
+    {
         return Err(crate::core::no_quorum(to.group));
     }
     let call = carrying::kept(Door::SignIn, r.parts, r.body.clone(), Some(r.address));

@@ -73,14 +73,14 @@ struct Remedy {
 pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     let blank =
         |heading: &str, lead| Why { visit, heading: heading.to_owned(), lead, answer: None };
-    let why = if !visit.query("action").contains(':') {
+    let why = if visit.query("action").contains(':') {
+        ask(visit).await.unwrap_or_else(|refusal| blank("That can’t be answered", refusal.message))
+    } else {
         blank(
             "Ask who may do what",
             "To read a file of a bucket is s3:GetObject. To list a bucket is s3:ListBucket."
                 .to_owned(),
         )
-    } else {
-        ask(visit).await.unwrap_or_else(|refusal| blank("That can’t be answered", refusal.message))
     };
     Ok(Page::new("Why", &why))
 }
