@@ -219,7 +219,14 @@ pub(crate) async fn carry(
     let mut patience = if is_once { 3 * TRY } else { TRY };
     loop {
         let mut voters = core.candidates(group);
-        voters.sort_by_key(|voter| is_once && !crate::peer_door::hears(core, *voter));
+        if is_once {
+            // All voters share the hashing of passwords, and one source stays with one of them.
+            voters.sort_by_cached_key(|voter| {
+                let lot =
+                    tidegate_authn::merkle::leaf([call.source.as_bytes(), &voter.0.to_be_bytes()]);
+                (!crate::peer_door::hears(core, *voter), lot)
+            });
+        }
         for node in voters.into_iter().filter(|n| *n != core.me) {
             let left = end.saturating_sub(core.platform.monotonic());
             if left.is_zero() {

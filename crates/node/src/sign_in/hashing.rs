@@ -123,7 +123,12 @@ impl Queue {
                 state.waiting.pop_last();
             }
         }
-        tokio::time::timeout(WAIT, receiver).await.ok()?.ok()
+        let turn = tokio::time::timeout(WAIT, receiver).await.ok().and_then(Result::ok);
+        // Or a person who was turned away would fall further behind with each new try.
+        if turn.is_none() {
+            self.forgive(source);
+        }
+        turn
     }
 
     /// True if the password has this hash. The try counts against its source until it is forgiven.
@@ -151,7 +156,7 @@ impl Queue {
         .await
     }
 
-    /// Takes back one try of a source: it has led to a session.
+    /// Takes back one try of a source: it has led to a session, or was never checked.
     pub(super) fn forgive(&self, source: &Source) {
         if let Some(tries) = self.state.lock().tries.get_mut(source) {
             *tries = tries.saturating_sub(1);
@@ -164,6 +169,15 @@ mod tests {
     use futures::{future::join_all, poll};
 
     use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_try_that_got_no_turn_does_not_count() {
+        let (queue, now) = (Queue::default(), Duration::ZERO);
+        let [bad, good] = [2, 3].map(|last| Source::of([127, 0, 0, last].into()));
+        let _held = join_all((0..CHECKS_MAX).map(|_| queue.turn(&bad, now))).await;
+        assert!(queue.turn(&good, now).await.is_none());
+        assert_eq!(queue.state.lock().tries[&good], 0);
+    }
 
     #[tokio::test(start_paused = true)]
     async fn a_new_source_passes_a_flood_and_no_turn_is_lost() {
