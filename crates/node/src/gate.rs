@@ -263,6 +263,12 @@ impl Gate {
         holds.retain(|origin, from| released.get(*origin) < *from);
     }
 
+    /// The last position that waits, for each origin.
+    pub(crate) fn ends(&self) -> Clock {
+        let queues = &self.state.lock().queues;
+        queues.iter().filter_map(|(origin, queue)| Some((*origin, queue.back()?.upto))).collect()
+    }
+
     /// What waits, by group and position.
     pub fn held(&self) -> Vec<Held> {
         let state = self.state.lock();

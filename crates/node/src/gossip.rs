@@ -73,8 +73,8 @@ pub(crate) enum Input {
     Committed { frames: Vec<Frame>, at: Duration, push: bool, digest: Vec<(GroupId, [u8; 32])> },
     /// The directory names other members now.
     Members(Vec<Member>),
-    /// This node votes in these groups now.
-    OwnGroups(Vec<GroupId>),
+    /// This node votes in these groups now. See [`Gossip::hand_over`].
+    OwnGroups { groups: Vec<GroupId>, done: oneshot::Sender<()> },
     /// It votes no more in a group that its log had brought only so far, less than gossip had before; the store has no more.
     LeftEarly { origin: Origin, stands: u64 },
     /// What this node has of a group that it does not vote in is wrong.
@@ -199,6 +199,14 @@ impl Gossip {
         }
     }
 
+    /// Says that this node votes in these groups, and waits until the driver has stored and published its last merge of them. Only
+    /// then may their logs write the store, the digests and the view.
+    pub(crate) async fn hand_over(&self, groups: Vec<GroupId>) {
+        let (done, handed) = oneshot::channel();
+        self.tell(Input::OwnGroups { groups, done }).await;
+        let _has_stopped = handed.await;
+    }
+
     /// Hands the driver what may be lost: where its queue is full, it is.
     pub(crate) fn offer(&self, input: Input) {
         if self.inputs.try_send(input).is_err() {
@@ -268,6 +276,8 @@ pub(crate) struct Waiting {
     hollow: BTreeSet<GroupId>,
     /// Groups that the next publication shows anew.
     anew: BTreeSet<GroupId>,
+    /// Those who wait until no merge of this node's own groups is left.
+    heirs: Vec<oneshot::Sender<()>>,
 }
 
 /// The task that drives the machine.
@@ -347,6 +357,7 @@ impl Driver {
             self.store.committer().fail(&error);
             return false;
         }
+        self.end_hand_over();
         true
     }
 
@@ -368,7 +379,12 @@ impl Driver {
                 Frame { origin, after, upto, records: Vec::new(), trace: None, proof: None };
             self.replica.committed(now, frame, false);
         }
-        let digests = self.digests.of(reached.iter().filter_map(|(o, _)| o.group()));
+        // The group may be applying its next step: only the digest of this very position is told.
+        let digest = |(origin, upto): (Origin, u64)| {
+            let (position, digest) = self.digests.published(origin.group()?)?;
+            (position == upto).then_some((origin.group()?, digest))
+        };
+        let digests: Vec<_> = reached.iter().filter_map(digest).collect();
         self.replica.published(&reached, &digests);
     }
 
@@ -403,7 +419,10 @@ impl Driver {
             }
             Input::HandedOver(frame) => self.replica.handed_over(frame, &self.store),
             Input::Members(members) => self.replica.set_members(members),
-            Input::OwnGroups(groups) => self.replica.set_own_groups(groups),
+            Input::OwnGroups { groups, done } => {
+                self.replica.set_own_groups(groups);
+                self.waiting.heirs.push(done);
+            }
             Input::LeftEarly { origin, stands } => {
                 self.replica.lost(origin, stands);
                 self.waiting.hollow.extend(origin.group());

@@ -229,7 +229,7 @@ impl Warden {
             }
         }
         let left_early = self.leave(&view, &own).await?;
-        self.core.gossip.tell(Input::OwnGroups(own.clone())).await;
+        self.core.gossip.hand_over(own.clone()).await;
         for (origin, stands) in left_early {
             tracing::warn!(%origin, stands, "a group was left before its log had brought what gossip had; it is fetched anew");
             self.core.gossip.tell(Input::LeftEarly { origin, stands }).await;

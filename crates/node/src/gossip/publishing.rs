@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use tidegate_replica::Origin;
 use tidegate_store::StoreError;
 
 use super::{Driver, ROOM_EVERY, Waiting, own};
@@ -22,7 +23,8 @@ impl Driver {
         }
         let spilled = core::mem::take(&mut self.waiting.spilled);
         let hollow = core::mem::take(&mut self.waiting.hollow);
-        let empty = Waiting { spilled, hollow, ..Waiting::default() };
+        let heirs = core::mem::take(&mut self.waiting.heirs);
+        let empty = Waiting { spilled, hollow, heirs, ..Waiting::default() };
         let Waiting { merges, records, positions, anew, .. } =
             core::mem::replace(&mut self.waiting, empty);
         let now = self.platform.monotonic();
@@ -33,6 +35,21 @@ impl Driver {
         self.gate.take(now, Arrived { records, positions, digests, anew });
         self.let_through(now);
         Ok(())
+    }
+
+    /// Answers [`Gossip::hand_over`](super::Gossip::hand_over), unless a merge of such a group still waits for the disk.
+    pub(super) fn end_hand_over(&mut self) {
+        let is_own =
+            |(origin, _): &(Origin, u64)| origin.group().is_some_and(|g| self.replica.votes_in(g));
+        if self.waiting.heirs.is_empty() || self.waiting.positions.iter().any(|at| is_own(&at)) {
+            return;
+        }
+        // A change that was held back would later overwrite newer ones from the log.
+        self.gate.release(&self.gate.ends().iter().filter(is_own).collect());
+        self.let_through(self.platform.monotonic());
+        for heir in self.waiting.heirs.drain(..) {
+            let _is_gone = heir.send(());
+        }
     }
 
     /// Publishes what is durable and not held back on purpose.

@@ -137,6 +137,25 @@ async fn a_quarantine_overtakes_ten_thousand_queued_changes() {
     }
 }
 
+#[tokio::test]
+async fn a_group_goes_to_its_log_only_after_its_last_merge_is_published() {
+    let (mut driver, gossip, mut queues) = driver().await;
+    let (views, digests) = (Arc::clone(&driver.views), Arc::clone(&driver.digests));
+    driver.gate.freeze(true);
+    let group = Origin::Group { group: GroupId(1), generation: 0 };
+    let user = User { name: "ada".to_owned(), id: "AIDAADA".to_owned(), ..User::default() };
+    let message = push(group, 1, Key::User(ACCOUNT, user.name.clone()).encode(), &user);
+    gossip.tell(Input::Said { from: HOME, message }).await;
+    let mut ticks = tokio::time::interval(Duration::from_secs(60));
+    tokio::select! {
+        biased;
+        () = gossip.hand_over(vec![GroupId(1)]) => {}
+        () = async { while driver.step(&mut queues, &mut ticks).await {} } => {}
+    }
+    assert_eq!(views.load().positions.get(group), 1);
+    assert_eq!(digests.published(GroupId(1)), Some((1, digests.of([GroupId(1)])[0].1)));
+}
+
 #[test]
 fn only_what_is_about_the_writing_of_nodes_goes_ahead() {
     let pull = |origin| Message::Pull { origin, after: 0, base: 0, nonce: 1 };

@@ -26,12 +26,17 @@ impl Replica {
         for (origin, sequence) in early {
             self.alarm(Alarm::NotDurable { dot: Dot { origin, sequence } });
         }
-        self.digests.extend(digests.iter().copied());
+        let moved: Clock = moved.into_iter().collect();
+        self.published.join(&moved);
+        // A digest holds for its own position alone.
+        self.digests.retain(|group, _| moved.of_group(*group).is_none());
+        let is_overtaken = |group| {
+            positions.iter().any(|(o, s)| o.group() == Some(group) && s < self.published.get(o))
+        };
+        self.digests.extend(digests.iter().copied().filter(|(group, _)| !is_overtaken(*group)));
         if moved.is_empty() {
             return;
         }
-        let moved: Clock = moved.into_iter().collect();
-        self.published.join(&moved);
         // A group's apply may be heard of here before its frame is.
         self.merged.join(&moved);
         self.staleness.published(&self.published);

@@ -299,6 +299,19 @@ fn where_the_voters_are_unknown_everybody_is_told() {
 }
 
 #[test]
+fn a_digest_is_never_held_against_another_position() {
+    let mut rig = Rig::new();
+    let at = |n| Clock::from_iter([(OWN, n)]);
+    let ack = |n, byte| Message::Ack { published: at(n), digests: vec![(GroupId(2), [byte; 32])] };
+    rig.replica.committed(NOW, frame(OWN, 0, 3), true);
+    rig.replica.published(&at(2), &[(GroupId(2), [2; 32])]);
+    rig.replica.published(&at(1), &[(GroupId(2), [1; 32])]);
+    assert!(alarms(&rig.hear(HOME, ack(2, 2))).is_empty(), "an older step was told late");
+    rig.replica.published(&at(3), &[]);
+    assert!(alarms(&rig.hear(HOME, ack(3, 3))).is_empty(), "a step was told without a digest");
+}
+
+#[test]
 fn states_that_differ_at_one_position_are_told_once() {
     let mut rig = Rig::new();
     rig.replica.committed(NOW, frame(OWN, 0, 1), true);
