@@ -9,6 +9,7 @@
 //! - memory does not grow with the trail.
 
 mod notes;
+mod recent;
 mod search;
 #[cfg(test)]
 mod tests;
@@ -20,7 +21,7 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use rusqlite::{Connection, OptionalExtension as _, Params, Row};
-use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Kind, Name, uuid};
+use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Kind, Name, Pending, uuid};
 
 pub use notes::KnownDigest;
 pub use search::{Cursor, Page};
@@ -58,6 +59,7 @@ pub struct Archive {
     writer: Mutex<Connection>,
     /// Searches use it, so that they hold up no write. An archive in memory has none.
     reader: Option<Mutex<Connection>>,
+    recent: Mutex<recent::Recent>,
 }
 
 /// All rows of a query.
@@ -117,7 +119,7 @@ impl Archive {
         }
         // 8 MiB hold the index of the last epochs.
         db.execute_batch("PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = MEMORY")?;
-        Ok(Self { writer: Mutex::new(db), reader: None })
+        Ok(Self { writer: Mutex::new(db), reader: None, recent: Mutex::default() })
     }
 
     fn reader(&self) -> MutexGuard<'_, Connection> {
@@ -170,6 +172,11 @@ impl Archive {
             "SELECT bytes FROM blocks JOIN bodies USING (row) WHERE name = ?",
             [name],
         )
+    }
+
+    /// True if the called node's own event has just been stored. If not, [`Self::signers`] knows.
+    pub fn has_just_stored(&self, pending: &Pending) -> bool {
+        pending.id_term().is_some_and(|term| self.recent.lock().has(pending.node, term))
     }
 
     /// For each event, the nodes that have signed one with its id, and the kinds of their blocks.

@@ -84,6 +84,24 @@ fn no_node_hides_anothers_event_under_its_id() {
 }
 
 #[test]
+fn only_the_called_nodes_own_call_settles_a_pending_event() {
+    let archive = Archive::in_memory().unwrap();
+    let pending =
+        Pending { event: event(0, 7).encode_to_vec().into(), node: 1, ..Pending::default() };
+    let settles = |(node, kind, event)| {
+        archive.append(&blocks(node, kind, vec![event]), &[], 0).unwrap();
+        archive.has_just_stored(&pending)
+    };
+    let stored = [
+        (2, Kind::Calls, event(0, 7)),
+        (1, Kind::Recovered, event(0, 7)),
+        (1, Kind::Calls, Event { account: 2, ..event(0, 7) }),
+        (1, Kind::Calls, event(0, 7)),
+    ];
+    assert_eq!(stored.map(settles), [false, false, false, true]);
+}
+
+#[test]
 fn strangers_push_out_only_strangers() {
     let archive = Archive::in_memory().unwrap();
     for time in 0..9 {

@@ -2,7 +2,7 @@
 
 use prost::Message as _;
 use rusqlite::Connection;
-use tidegate_audit::{Kind, Opened, terms};
+use tidegate_audit::{Kind, Opened};
 
 use crate::{Archive, Fact, Result, block, notes, rows, run, value};
 
@@ -28,14 +28,12 @@ fn epoch(db: &Connection, (oldest, newest): (u64, u64), weight: usize, now: u64)
 }
 
 fn insert(db: &Connection, opened: &Opened, now: u64) -> Result<bool> {
-    let Opened { block, name, events, .. } = opened;
+    let Opened { block, name, index, .. } = opened;
     if value::<u64>(db, "SELECT row FROM blocks WHERE name = ?", [name])?.is_some() {
         return Ok(false);
     }
-    let times = || events.iter().map(|event| event.time);
-    let (oldest, newest) =
-        (times().min().unwrap_or(block.sealed), times().max().unwrap_or(block.sealed));
-    let epoch = epoch(db, (oldest, newest), events.len() + BLOCK_WEIGHT, now)?;
+    let (oldest, newest) = index.times.unwrap_or((block.sealed, block.sealed));
+    let epoch = epoch(db, (oldest, newest), index.ids.len() + BLOCK_WEIGHT, now)?;
     run(
         db,
         "INSERT INTO blocks VALUES (NULL, ?, ?, ?, ?, ?, ?)",
@@ -43,10 +41,9 @@ fn insert(db: &Connection, opened: &Opened, now: u64) -> Result<bool> {
     )?;
     let row = db.last_insert_rowid();
     run(db, "INSERT INTO bodies VALUES (?, ?)", (row, block.encode_to_vec()))?;
-    let mut index = db.prepare_cached("INSERT INTO terms VALUES (?, ?, ?, ?)")?;
-    for same in terms(events).chunk_by(|a, b| a.0 == b.0) {
-        let places: Vec<u8> = same.iter().map(|(_, place)| *place).collect();
-        index.execute((epoch, same.first().map(|(term, _)| term), row, places))?;
+    let mut add = db.prepare_cached("INSERT INTO terms VALUES (?, ?, ?, ?)")?;
+    for (term, places) in index.terms() {
+        add.execute((epoch, term, row, places))?;
     }
     notes::insert(db, row, opened)?;
     if block.kind() == Kind::Strangers {
@@ -61,7 +58,7 @@ fn trim_strangers(db: &Connection, node: u64) -> Result<()> {
     for (row, epoch) in rows::<(u64, u64)>(db, sql, (node, STRANGERS_MAX))? {
         // The terms of a damaged block go with their epoch.
         let opened = block(db, row).ok().flatten().and_then(|block| block.open().ok());
-        for (term, _) in opened.iter().flat_map(|opened| terms(&opened.events)) {
+        for (term, _) in opened.iter().flat_map(|opened| opened.index.terms()) {
             run(
                 db,
                 "DELETE FROM terms WHERE epoch = ? AND term = ? AND row = ?",
@@ -85,6 +82,7 @@ impl Archive {
             run(&db, "REPLACE INTO facts VALUES (?, ?)", (name, value))?;
         }
         db.commit()?;
+        self.recent.lock().note(blocks);
         Ok(new)
     }
 

@@ -114,6 +114,13 @@ fn of_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
     Some((rule, format!("{caller} called {} on {target}", event.name)))
 }
 
+/// True if a rule counts this event together with those of other nodes.
+pub(crate) fn counts_everywhere(event: &Event) -> bool {
+    event.is_denied() && !event.is_data
+        || event.name == Failure::EVENT
+        || event.facts.contains_key(TRIED_NAME)
+}
+
 impl Watch {
     fn window(&mut self, rule: Rule, subject: i64, now: u64) -> &mut Window {
         if self.0.len() >= SUBJECTS_MAX {

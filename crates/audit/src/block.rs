@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use tidegate_authn::{NodeKey, merkle, verify_signature};
 
-use crate::{Event, Found, event::RESOURCES_MAX};
+use crate::{Event, Found, Index, alarms, event::RESOURCES_MAX};
 
 const PURPOSE: &str = "tidegate audit block v1";
 /// A block takes no more events once they have this many bytes.
@@ -111,8 +111,40 @@ pub struct Opened {
     pub name: Name,
     /// Its contents.
     pub contents: Contents,
-    /// Its events.
-    pub events: Vec<Event>,
+    /// The index of its events.
+    pub index: Index,
+    /// Those events of another node's block that count for this node's alarms.
+    pub refusals: Vec<Event>,
+}
+
+/// The events of one block to come.
+#[derive(Clone, Debug, Default)]
+struct Part {
+    events: Vec<Bytes>,
+    bytes: usize,
+    index: Index,
+}
+
+/// Events on their way into blocks. They are held encoded: a decoded one has some forty allocations.
+#[derive(Clone, Debug, Default)]
+pub struct Unsealed(Vec<Part>);
+
+impl Unsealed {
+    /// Adds an event, together with its encoding.
+    pub fn push(&mut self, event: &Event, encoded: Bytes) {
+        let has_room =
+            |part: &mut Part| part.events.len() < Block::ITEMS_MAX && part.bytes < FULL_BYTES;
+        let mut part = self.0.pop_if(has_room).unwrap_or_default();
+        part.index.add(event);
+        part.bytes += encoded.len();
+        part.events.push(encoded);
+        self.0.push(part);
+    }
+
+    /// The number of events.
+    pub fn count(&self) -> u64 {
+        self.0.iter().map(|part| part.events.len() as u64).sum()
+    }
 }
 
 pub(crate) fn pack(message: &impl Message) -> Bytes {
@@ -135,27 +167,33 @@ impl Block {
     /// A block like this one with these contents, not signed yet.
     pub fn holding(&self, contents: Contents) -> Opened {
         let block = Self { body: pack(&contents), ..self.clone() };
-        Opened { name: block.name(), block, contents, events: Vec::new() }
+        Opened {
+            name: block.name(),
+            block,
+            contents,
+            index: Index::default(),
+            refusals: Vec::new(),
+        }
     }
 
     /// As many blocks like this one as the events need, numbered on from `first`.
-    pub fn filled(mut self, events: Vec<Event>) -> Vec<Opened> {
-        let (mut rest, mut blocks) = (events.into_iter().peekable(), Vec::new());
-        while rest.peek().is_some() {
-            let (mut contents, mut events, mut bytes) = (Contents::default(), Vec::new(), 0);
-            while let Some(event) =
-                rest.next_if(|_| events.len() < Self::ITEMS_MAX && bytes < FULL_BYTES)
-            {
-                let encoded = event.encode_to_vec();
-                bytes += encoded.len();
-                contents.events.push(encoded.into());
-                events.push(event);
-            }
-            let count = events.len() as u64;
-            blocks.push(Opened { events, ..self.holding(contents) });
-            self.first += count;
+    pub fn sealing(mut self, events: &Unsealed) -> Vec<Opened> {
+        let seal = |Part { events, index, .. }| {
+            let opened =
+                Opened { index, ..self.holding(Contents { events, ..Contents::default() }) };
+            self.first += opened.contents.events.len() as u64;
+            opened
+        };
+        events.0.iter().cloned().map(seal).collect()
+    }
+
+    /// The same for events that are not encoded yet.
+    pub fn filled(self, events: Vec<Event>) -> Vec<Opened> {
+        let mut unsealed = Unsealed::default();
+        for event in events {
+            unsealed.push(&event, event.encode_to_vec().into());
         }
-        blocks
+        self.sealing(&unsealed)
     }
 
     /// Its name.
@@ -191,17 +229,23 @@ impl Block {
         {
             return Err(BadBlock);
         }
-        let events: Result<Vec<_>, _> =
-            contents.events.iter().cloned().map(Event::decode).collect();
-        let events = events.map_err(|_| BadBlock)?;
         let numbers = [self.node, self.first, self.sealed].into_iter();
         let numbers = numbers.chain(contents.digests.iter().flat_map(|d| [d.account, d.end]));
         let greatest = numbers.chain(contents.statuses.iter().map(|s| s.account)).max();
         let is_short = contents.events.iter().all(|event| event.len() <= FULL_BYTES / 2);
-        if greatest >= Some(NUMBER_END) || !is_short || !events.iter().all(Event::is_sound) {
+        if greatest >= Some(NUMBER_END) || !is_short {
             return Err(BadBlock);
         }
-        Ok(Opened { name: self.name(), block: self, contents, events })
+        let (mut event, mut index, mut refusals) = (Event::default(), Index::default(), Vec::new());
+        for encoded in &contents.events {
+            event.decode_over(encoded)?;
+            if !event.is_sound() {
+                return Err(BadBlock);
+            }
+            index.add(&event);
+            refusals.extend(alarms::counts_everywhere(&event).then(|| event.clone()));
+        }
+        Ok(Opened { name: self.name(), block: self, contents, index, refusals })
     }
 }
 
@@ -235,7 +279,7 @@ mod tests {
         let mut blocks = Block { first: 10, ..Block::default() }.filled(vec![event(); 300]);
         blocks[1].sign(&key, "ours");
         let good = &blocks[1].block;
-        assert_eq!((good.first, good.clone().open().unwrap().events.len()), (266, 44));
+        assert_eq!((good.first, good.clone().open().unwrap().index.ids.len()), (266, 44));
         assert!(
             good.is_signed_by(&key.public(), "ours") && !good.is_signed_by(&key.public(), "theirs")
         );
@@ -248,6 +292,16 @@ mod tests {
         ] {
             assert!(!forged.is_signed_by(&key.public(), "ours"));
         }
+    }
+
+    #[test]
+    fn an_event_takes_over_nothing_of_the_one_before() {
+        let mut denied = event();
+        denied.identity.name = "eve".into();
+        denied.fail("AccessDenied", "no on resource: arn:aws:iam::1:user/ada");
+        let made = Block::default().filled(vec![denied.clone(), event()]).remove(0);
+        let opened = made.block.open().unwrap();
+        assert_eq!((opened.index.terms(), opened.refusals), (made.index.terms(), vec![denied]));
     }
 
     #[test]

@@ -112,8 +112,16 @@ pub fn cut(text: &str) -> String {
 
 /// Formats 16 bytes as a UUID.
 pub fn uuid(id: &[u8]) -> String {
-    let digits = hex::encode(id);
-    [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| digits.get(part).unwrap_or_default()).join("-")
+    let mut text = String::with_capacity(36);
+    for (at, byte) in id.iter().enumerate().take(16) {
+        text.extend(matches!(at, 4 | 6 | 8 | 10).then_some('-'));
+        text.extend(
+            [byte >> 4, byte & 15]
+                .into_iter()
+                .filter_map(|digit| char::from_digit(digit.into(), 16)),
+        );
+    }
+    text
 }
 
 /// The type of a resource, as `CloudTrail` names it.
@@ -144,6 +152,12 @@ pub(crate) fn short_name(arn: &str) -> &str {
 }
 
 impl Event {
+    /// Decodes another event into the memory of this one.
+    pub fn decode_over(&mut self, encoded: &[u8]) -> Result<(), crate::BadBlock> {
+        self.clear();
+        self.merge(encoded).map_err(|_| crate::BadBlock)
+    }
+
     /// Another id that follows from this event's, the same at every node.
     pub fn derived_id(&self, purpose: &[u8]) -> Bytes {
         merkle::leaf([&self.id[..], purpose]).into_iter().take(16).collect()

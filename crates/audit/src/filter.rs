@@ -1,5 +1,7 @@
 //! The attributes that events are found by, and the terms under which an index has them.
 
+use std::collections::BTreeMap;
+
 use crate::{Event, event::short_name, resource_type, uuid};
 
 /// An attribute of an event. The numbers are part of the stored terms.
@@ -88,21 +90,52 @@ impl Attribute {
     }
 }
 
-/// The terms of a block's events, each with the event's place, in order and without doubles.
-pub fn terms(events: &[Event]) -> Vec<(i64, u8)> {
-    let mut all = Vec::new();
-    for (place, event) in (0..=u8::MAX).zip(events) {
-        for (_, attribute) in Attribute::NAMED {
+/// The term that finds an event by its id.
+pub(crate) fn id_term(account: u64, id: &[u8]) -> i64 {
+    Attribute::EventId.term(account, &uuid(id))
+}
+
+/// All that an archive needs to know of a block's events.
+#[derive(Clone, Debug, Default)]
+pub struct Index {
+    /// The times of the oldest and the newest event; `None`: there are no events.
+    pub times: Option<(u64, u64)>,
+    /// The term of each event's id, in the order of the block.
+    pub ids: Vec<i64>,
+    /// The other terms, each with the ascending places of its events.
+    others: BTreeMap<i64, Vec<u8>>,
+}
+
+impl Index {
+    /// Adds the next event of the block.
+    pub(crate) fn add(&mut self, event: &Event) {
+        let place = u8::try_from(self.ids.len()).unwrap_or(u8::MAX);
+        let (oldest, newest) = self.times.unwrap_or((event.time, event.time));
+        self.times = Some((oldest.min(event.time), newest.max(event.time)));
+        self.ids.push(id_term(event.account, &event.id));
+        for (_, attribute) in Attribute::NAMED.into_iter().filter(|(_, a)| *a != Attribute::EventId)
+        {
             attribute.visit(event, |value| {
                 if !value.is_empty() {
-                    all.push((attribute.term(event.account, value), place));
+                    let places =
+                        self.others.entry(attribute.term(event.account, value)).or_default();
+                    places.extend((places.last() != Some(&place)).then_some(place));
                 }
             });
         }
     }
-    all.sort_unstable();
-    all.dedup();
-    all
+
+    /// All terms, each with the ascending places of its events.
+    pub fn terms(&self) -> BTreeMap<i64, Vec<u8>> {
+        let mut all = self.others.clone();
+        for (place, id) in (0..=u8::MAX).zip(&self.ids) {
+            let places = all.entry(*id).or_default();
+            if let Err(at) = places.binary_search(&place) {
+                places.insert(at, place);
+            }
+        }
+        all
+    }
 }
 
 /// A search in one account's trail.

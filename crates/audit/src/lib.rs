@@ -28,10 +28,10 @@ pub mod members;
 mod pending;
 mod record;
 
-pub use block::{BadBlock, Block, Contents, DigestNote, Kind, Name, Opened, SinkStatus};
+pub use block::{BadBlock, Block, Contents, DigestNote, Kind, Name, Opened, SinkStatus, Unsealed};
 pub use event::{Check, Event, Identity, cut, resource_type, uuid};
 pub use failures::{Failure, Failures};
-pub use filter::{Attribute, Filter, terms};
+pub use filter::{Attribute, Filter, Index};
 pub use pending::{Pending, PendingRow};
 pub use record::Found;
 

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::{BadBlock, Event, block};
+use crate::{BadBlock, Event, block, filter::id_term};
 
 /// Bytes of a row that holds several events.
 const ROW_BYTES: usize = 48 << 10;
@@ -51,7 +51,21 @@ impl PendingRow {
     }
 }
 
+/// The fields of an [`Event`] that name it.
+#[derive(prost::Message)]
+struct Head {
+    #[prost(bytes = "bytes", tag = "1")]
+    id: Bytes,
+    #[prost(uint64, tag = "3")]
+    account: u64,
+}
+
 impl Pending {
+    /// The event's entry in [`Index::ids`](crate::Index::ids); `None`: it can't be read.
+    pub fn id_term(&self) -> Option<i64> {
+        Head::decode(self.event.clone()).ok().map(|head| id_term(head.account, &head.id))
+    }
+
     /// Adds the outcome from the log to the decoded event. A refusal gets an id of its own: the same
     /// call may have succeeded with another command.
     pub fn complete(&self, event: &mut Event) {

@@ -106,7 +106,7 @@ impl Event {
     /// The value of `eventSource`. Tools make the prefix of an action from it.
     pub fn source(&self) -> String {
         let domain = if self.service == "tidegate" { "dev" } else { "amazonaws.com" };
-        format!("{}.{domain}", self.service)
+        [&self.service, ".", domain].concat()
     }
 
     fn type_name(&self) -> &'static str {

@@ -237,7 +237,7 @@ fn raise(core: &Core, alarm: Alarm) {
         is_report: true,
         ..Event::default()
     };
-    core.trail.backlog.lock().push(event, true);
+    core.trail.backlog.lock().push(&event, true);
 }
 
 /// Raises an alarm that no call has caused.

@@ -32,8 +32,16 @@ impl AccountState {
     /// True if a policy of this user, group or role allows granting rights, whatever its resources,
     /// conditions and denies are. For a managed policy: if it does so, or such an entity has it.
     pub fn is_administrator(&self, arn: &str) -> bool {
-        if let Some((kind, name)) = self.named(arn) {
-            return self.can_grant(kind, name);
+        let (start, path) = arn.split_once('/').unwrap_or_default();
+        let kinds = [
+            (":user", EntityKind::User),
+            (":group", EntityKind::Group),
+            (":role", EntityKind::Role),
+        ];
+        if let Some((_, kind)) = kinds.into_iter().find(|(word, _)| start.ends_with(word)) {
+            // Few can grant, so the whole ARN is seldom compared.
+            let name = path.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
+            return self.can_grant(kind, &name) && self.named(arn).is_some();
         }
         self.grants_rights(arn)
             || self

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::{Bytes, BytesMut};
 use prost::Message as _;
 use tidegate_audit::{Attribute, Event};
 
@@ -12,6 +13,10 @@ const CROWDED_BYTES: usize = 4 << 20;
 /// Bytes of the backlog. The second half is for vital events.
 const BYTES_MAX: usize = 64 << 20;
 
+/// Bytes of a buffer that events share.
+const BUFFER_BYTES: usize = 32 << 10;
+/// Bytes that an event takes in the index of its block, about.
+const INDEX_BYTES: usize = 256;
 /// Calls under way may overdraw a bucket by half of what it gets in this time.
 const DEBT_MILLIS: u64 = 3_600_000;
 
@@ -53,7 +58,10 @@ fn principal(event: &Event) -> u64 {
 
 #[derive(Debug)]
 pub(super) struct Backlog {
-    events: Vec<Event>,
+    /// The encoded events.
+    events: Vec<Bytes>,
+    /// The next events are encoded into this buffer.
+    buffer: BytesMut,
     /// Those of the events, and of those that the writer has taken and not written yet.
     bytes: usize,
     accounts: Budget,
@@ -75,6 +83,7 @@ impl Backlog {
     pub(super) fn new(daily_bytes_max: u64) -> Self {
         Self {
             events: Vec::new(),
+            buffer: BytesMut::new(),
             bytes: 0,
             is_low: false,
             dropped: BTreeMap::new(),
@@ -105,22 +114,31 @@ impl Backlog {
         self.principals.full_at.retain(|_, at| *at / 1_000 > now);
     }
 
+    fn keep(&mut self, event: &Event, bytes: usize) {
+        if self.buffer.capacity() < bytes {
+            self.buffer = BytesMut::with_capacity(bytes.max(BUFFER_BYTES));
+        }
+        // A growing buffer has room for any message.
+        let _room = event.encode(&mut self.buffer);
+        self.events.push(self.buffer.split().freeze());
+        self.bytes += bytes + INDEX_BYTES;
+    }
+
     /// Adds the event of a try to sign in. Gives false if it has no room.
-    pub(super) fn push_try(&mut self, event: Event, is_counted: bool) -> bool {
+    pub(super) fn push_try(&mut self, event: &Event, is_counted: bool) -> bool {
         let (owner, bytes) = (if is_counted { event.account } else { 0 }, event.encoded_len());
         let has_room = self.bytes < CROWDED_BYTES / 2
             && !self.is_low
             && self.tries.has_room(owner, event.time);
         if has_room {
             self.tries.spend(owner, bytes, event.time);
-            self.bytes += bytes + size_of::<Event>();
-            self.events.push(event);
+            self.keep(event, bytes);
         }
         has_room
     }
 
     /// Adds an event. A vital one is that of a change, of credentials or of an alarm.
-    pub(super) fn push(&mut self, event: Event, is_vital: bool) {
+    pub(super) fn push(&mut self, event: &Event, is_vital: bool) {
         let bytes = event.encoded_len();
         let has_room = if is_vital {
             self.bytes < BYTES_MAX
@@ -133,11 +151,10 @@ impl Backlog {
             self.decisions.spend(event.account, bytes, event.time);
         } else if has_room {
             self.accounts.spend(event.account, bytes, event.time);
-            self.principals.spend(principal(&event), bytes, event.time);
+            self.principals.spend(principal(event), bytes, event.time);
         }
         if has_room {
-            self.bytes += bytes + size_of::<Event>();
-            self.events.push(event);
+            self.keep(event, bytes);
         } else {
             *self.dropped.entry(event.account).or_default() += 1;
             self.gap += 1;
@@ -149,7 +166,7 @@ impl Backlog {
     }
 
     /// Gives the events, the gap before them, and the bytes that [`Self::written`] frees.
-    pub(super) fn take(&mut self) -> (Vec<Event>, u64, usize) {
+    pub(super) fn take(&mut self) -> (Vec<Bytes>, u64, usize) {
         (core::mem::take(&mut self.events), core::mem::take(&mut self.gap), self.bytes)
     }
 
@@ -177,9 +194,7 @@ mod tests {
         let mut flood = |account, who, time| {
             let event = event(account, who, time);
             (0..500)
-                .filter(|_| {
-                    backlog.admits(&event).then(|| backlog.push(event.clone(), false)).is_some()
-                })
+                .filter(|_| backlog.admits(&event).then(|| backlog.push(&event, false)).is_some())
                 .count()
         };
         let admitted = [
@@ -201,9 +216,12 @@ mod tests {
     #[test]
     fn the_reserve_is_for_vital_events() {
         let mut backlog = Backlog { is_low: true, ..Backlog::new(100_000) };
-        backlog.push(event(1, "ada", 0), false);
-        backlog.push(event(2, "ada", 0), true);
+        backlog.push(&event(1, "ada", 0), false);
+        backlog.push(&event(2, "ada", 0), true);
         let (events, gap, _) = backlog.take();
-        assert_eq!((events, gap, backlog.dropped), (vec![event(2, "ada", 0)], 1, [(1, 1)].into()));
+        assert_eq!(
+            (events, gap, backlog.dropped),
+            (vec![event(2, "ada", 0).encode_to_vec().into()], 1, [(1, 1)].into())
+        );
     }
 }

@@ -402,7 +402,7 @@ impl<'c> Call<'c> {
         if let Err(error) = &outcome {
             event.fail("ServiceUnavailable", &error.message);
         }
-        trail.backlog.lock().push(event, outcome.is_ok() && (is_durable || is_ordered));
+        trail.backlog.lock().push(&event, outcome.is_ok() && (is_durable || is_ordered));
         for _ in 0..CROWDED.0 {
             if !trail.backlog.lock().is_crowded() || trail.is_failing.load(Ordering::Acquire) {
                 break;
@@ -421,7 +421,7 @@ impl Drop for Call<'_> {
             draft.describe(self.core, false);
             draft.fail(CANCELED, "The client did not wait for the answer.");
             let is_vital = !draft.event.read_only;
-            self.core.trail.backlog.lock().push(core::mem::take(&mut draft.event), is_vital);
+            self.core.trail.backlog.lock().push(&draft.event, is_vital);
         }
     }
 }

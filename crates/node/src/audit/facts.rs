@@ -255,7 +255,7 @@ pub(crate) fn decided(
         event.fail("AccessDenied", &answer.message);
     }
     let mut backlog = core.trail.backlog.lock();
-    backlog.push(event, false);
+    backlog.push(&event, false);
     if backlog.is_crowded() {
         core.trail.hurry.notify_one();
     }

@@ -108,9 +108,13 @@ fn lacking(core: &Core, row: &[u8]) -> Result<Vec<(Kind, Event)>, ServiceError> 
     let decode = |pending: Pending| {
         Some((Event::decode(pending.event.clone()).ok().filter(Event::is_sound)?, pending))
     };
-    let all: Vec<_> =
-        PendingRow::unpack(row).unwrap_or_default().into_iter().filter_map(decode).collect();
     let archive = &core.trail.archive;
+    let mut open = PendingRow::unpack(row).unwrap_or_default();
+    open.retain(|pending| !archive.has_just_stored(pending));
+    if open.is_empty() {
+        return Ok(Vec::new());
+    }
+    let all: Vec<_> = open.into_iter().filter_map(decode).collect();
     let signers = archive.signers(all.iter().map(|(event, _)| event)).map_err(internal)?;
     let mut lacking = Vec::new();
     for ((mut event, pending), signers) in all.into_iter().zip(signers) {
@@ -191,8 +195,7 @@ impl Settling {
         }
         for kind in [Kind::Calls, Kind::Recovered] {
             let events = overdue.extract_if(.., |(of, _)| *of == kind).map(|(_, event)| event);
-            writer::write(core, kind, &mut writer::prepare(core, events.collect()))
-                .map_err(internal)?;
+            writer::write_now(core, kind, events).map_err(internal)?;
         }
         // At the end it looks from the start again: the clock may have gone back.
         if last.is_some() || rows.is_empty() {

@@ -30,7 +30,7 @@ const GAP_MILLIS: u64 = 5_000;
 pub(crate) const NAMES_MAX: usize = 256;
 /// An answer takes no more blocks once it has this many bytes.
 const ANSWER_BYTES: usize = 512 << 10;
-/// Decoded events that are held before they are stored.
+/// Events that are held before they are stored.
 const EVENTS_AT_ONCE: usize = 4_096;
 
 /// The state of the pull from one peer.
@@ -108,7 +108,8 @@ fn append(core: &Core, mut blocks: Vec<Opened>) -> Result<(), ArchiveError> {
     let now = now(core);
     let new = core.trail.archive.append(&blocks, &[], now)?;
     let mut watch = core.trail.watch.lock();
-    for event in blocks.iter().zip(new).filter(|(_, is_new)| *is_new).flat_map(|(b, _)| &b.events) {
+    for event in blocks.iter().zip(new).filter(|(_, is_new)| *is_new).flat_map(|(b, _)| &b.refusals)
+    {
         watch.observe(event, false, now);
     }
     Ok(())
@@ -127,10 +128,10 @@ fn take(core: &Core, from: NodeId, given: Vec<(Bytes, Bytes)>) -> Result<(), Arc
             continue;
         };
         // Each block and event also takes room in the index.
-        let bytes = opened.contents.encoded_len() + 256 * (1 + opened.events.len());
+        let bytes = opened.contents.encoded_len() + 256 * (1 + opened.index.ids.len());
         core.trail.pulled.lock().spend(from.0, bytes, now(core));
         if opened.block.sealed >= days_ago(core, core.config.audit.keep_days) {
-            events += opened.events.len().max(opened.contents.encoded_len() >> 10);
+            events += opened.index.ids.len().max(opened.contents.encoded_len() >> 10);
             taken.push(opened);
         }
         if events >= EVENTS_AT_ONCE {

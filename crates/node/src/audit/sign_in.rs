@@ -61,7 +61,7 @@ fn write(core: &Core, event: Event, is_counted: bool) {
         .trail
         .backlog
         .lock()
-        .push_try(Event { service: "signin".to_owned(), ..event }, is_counted)
+        .push_try(&Event { service: "signin".to_owned(), ..event }, is_counted)
     {
         call::count(core, &address, "", Code::AccessDenied);
     }

@@ -1,14 +1,17 @@
 //! Signs this node's events into blocks, and tends the archive.
 
 use std::{
+    collections::BTreeSet,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
 
+use bytes::Bytes;
 use parking_lot::Mutex;
+use prost::Message as _;
 use tidegate_archive::{Archive, ArchiveError, Fact};
 use tidegate_audit::{
-    Attribute, Block, Contents, Event, Filter, Kind, Opened,
+    Attribute, Block, Contents, Event, Filter, Kind, Opened, Unsealed,
     alarms::{NEW_NETWORK, QUIET, Rule, network},
 };
 use tidegate_policy::AccountId;
@@ -73,45 +76,58 @@ fn note_network(archive: &Archive, event: &mut Event) {
 }
 
 /// Adds the other account's copy of each call across accounts, and runs the rules.
-pub(super) fn prepare(core: &Core, events: Vec<Event>) -> Vec<Event> {
+fn prepare(core: &Core, events: impl IntoIterator<Item = Bytes>) -> Unsealed {
     let (view, now) = (core.views.load(), now(core));
     let exists = |copy: &Event| {
         AccountId::from_u64(copy.account).is_ok_and(|a| view.directory.account(a).is_some())
     };
-    let mut all = Vec::with_capacity(events.len());
-    let mut quiet = std::collections::BTreeSet::new();
-    for mut event in events {
-        if event.facts.contains_key(QUIET) && quiet.insert(event.identity.access_key.clone()) {
+    let (mut all, mut event, mut quiet) = (Unsealed::default(), Event::default(), BTreeSet::new());
+    let mut add = |event: &Event, encoded: Option<Bytes>| {
+        all.push(event, encoded.unwrap_or_else(|| event.encode_to_vec().into()));
+        for alarm in core.trail.watch.lock().observe(event, true, now) {
+            raise(core, alarm);
+        }
+    };
+    for encoded in events {
+        // This node has encoded it.
+        let Ok(()) = event.decode_over(&encoded) else { continue };
+        let is_quiet =
+            event.facts.contains_key(QUIET) && quiet.insert(event.identity.access_key.clone());
+        if is_quiet {
             note_network(&core.trail.archive, &mut event);
         }
+        let stays = !is_quiet && event.shared_with == 0;
         let copy = event.share().filter(exists);
-        all.push(event);
-        all.extend(copy);
-    }
-    let mut watch = core.trail.watch.lock();
-    for alarm in all.iter().flat_map(|event| watch.observe(event, true, now)) {
-        raise(core, alarm);
+        add(&event, stays.then_some(encoded));
+        if let Some(copy) = copy {
+            add(&copy, None);
+        }
     }
     all
 }
 
-/// Writes events as blocks, and waits for the disk. They stay in `events` if that fails.
-pub(super) fn write(core: &Core, kind: Kind, events: &mut Vec<Event>) -> Result<(), ArchiveError> {
-    if events.is_empty() {
+/// Writes events that have not waited in the backlog.
+pub(super) fn write_now(
+    core: &Core,
+    kind: Kind,
+    events: impl Iterator<Item = Event>,
+) -> Result<(), ArchiveError> {
+    write(core, kind, &prepare(core, events.map(|event| event.encode_to_vec().into())))
+}
+
+/// Writes events as blocks, and waits for the disk.
+fn write(core: &Core, kind: Kind, events: &Unsealed) -> Result<(), ArchiveError> {
+    if events.count() == 0 {
         return Ok(());
     }
     let mut sequence = core.trail.sequence.lock();
-    let next = *sequence + events.len() as u64;
-    let mut blocks = blank(core, kind, *sequence).filled(core::mem::take(events));
+    let next = *sequence + events.count();
+    let mut blocks = blank(core, kind, *sequence).sealing(events);
     let cluster = Core::cluster_id(&core.views.load());
     for block in &mut blocks {
         block.sign(&core.trail.key, &cluster);
     }
-    if let Err(error) = core.trail.archive.append(&blocks, &[sequence_fact(next, false)], now(core))
-    {
-        events.extend(blocks.into_iter().flat_map(|block| block.events));
-        return Err(error);
-    }
+    core.trail.archive.append(&blocks, &[sequence_fact(next, false)], now(core))?;
     core.metrics.audit_records.inc_by(next - *sequence);
     *sequence = next;
     Ok(())
@@ -121,7 +137,7 @@ pub(super) fn write(core: &Core, kind: Kind, events: &mut Vec<Event>) -> Result<
 #[derive(Debug, Default)]
 pub(crate) struct Writer {
     /// Events that the disk has not taken yet, and their bytes in the backlog.
-    unwritten: (Vec<Event>, usize),
+    unwritten: (Unsealed, usize),
     /// The monotonic time of the last report.
     reported: Duration,
     /// The time that records expire by.
@@ -141,8 +157,8 @@ impl Writer {
     }
 
     fn write_unwritten(&mut self, core: &Core) -> Result<(), ArchiveError> {
-        write(core, Kind::Calls, &mut self.unwritten.0)?;
-        core.trail.backlog.lock().written(core::mem::take(&mut self.unwritten.1));
+        write(core, Kind::Calls, &self.unwritten.0)?;
+        core.trail.backlog.lock().written(core::mem::take(&mut self.unwritten).1);
         Ok(())
     }
 
@@ -184,7 +200,7 @@ impl Writer {
             (event.id, event.region) =
                 (operations::draw(core).to_vec().into(), core.region.to_string());
         }
-        write(core, Kind::Strangers, &mut prepare(core, events))
+        write_now(core, Kind::Strangers, events.into_iter())
     }
 
     fn tend(&mut self, core: &Core) -> Result<(), ArchiveError> {

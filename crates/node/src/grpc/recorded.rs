@@ -25,6 +25,13 @@ use crate::audit::{
 pub(super) struct Method {
     descriptor: MethodDescriptor,
     service: &'static str,
+    /// True if its record may have `responseElements`.
+    keeps_answer: bool,
+}
+
+/// Tokens stand in `additionalEventData`.
+fn is_member(field: &FieldDescriptor) -> bool {
+    !matches!(field.name(), "metadata" | "evidence" | "consistency")
 }
 
 static METHODS: LazyLock<BTreeMap<String, Method>> = LazyLock::new(|| {
@@ -38,7 +45,12 @@ static METHODS: LazyLock<BTreeMap<String, Method>> = LazyLock::new(|| {
                 .into_iter()
                 .find(|aws| aws.api().operation(descriptor.name()).is_some());
             let own = if descriptor.name() == "LookupEvents" { "cloudtrail" } else { "tidegate" };
-            all.insert(path, Method { descriptor, service: of_aws.map_or(own, Service::scope) });
+            let keeps_answer = facts::keeps_answer(descriptor.name())
+                && descriptor.output().fields().any(|field| is_member(&field));
+            all.insert(
+                path,
+                Method { descriptor, keeps_answer, service: of_aws.map_or(own, Service::scope) },
+            );
         }
     }
     all
@@ -92,11 +104,9 @@ impl Method {
     }
 
     fn members(&self, sieve: &mut Sieve, message: &DynamicMessage) -> Members {
-        // Tokens stand in `additionalEventData`.
-        let fields = message
+        message
             .fields()
-            .filter(|(field, _)| !matches!(field.name(), "metadata" | "evidence" | "consistency"));
-        fields
+            .filter(|(field, _)| is_member(field))
             .filter_map(|(field, given)| {
                 Some((field.json_name().to_owned(), self.value(sieve, &field, given)?))
             })
@@ -117,7 +127,7 @@ impl Method {
 
     /// Notes the first message of an answer, where its record has one.
     pub(super) async fn response(&self, answer: Response<Body>) -> Response<Body> {
-        if !succeeded(&answer) || !facts::keeps_answer(self.descriptor.name()) {
+        if !self.keeps_answer || !succeeded(&answer) {
             return answer;
         }
         let (parts, mut body) = answer.into_parts();
