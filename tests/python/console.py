@@ -1,6 +1,6 @@
 """Takes Chromium through every page of the console, on a cluster of three regions.
 
-Usage: console.py PROGRAM [PICTURES]. Each page must pass axe-core and fit a phone, and the browser's
+Usage: console.py PROGRAM [PICTURES]. Each page must pass axe-core, work by keyboard and fit a phone. The browser's
 log must stay free of errors. With PICTURES each page is saved there: dark and light, 1440 and 390 wide.
 """
 
@@ -22,6 +22,17 @@ CAT = "arn:aws:s3:::photos/cat.jpg"
 PHOTOS = {"Sid": "Photos", "Action": ["s3:GetObject", "s3:DeleteObject"], "Resource": "arn:aws:s3:::photos/*"}
 SCRIPT = "\"'></textarea></title><img src=x id=planted onerror=alert(1)><script>alert(1)</script>"
 PATIENCE_MS = 60_000
+# Lists the controls, strikes each one off when it shows the focus, and gives the number of stops.
+WATCH_FOCUS = """() => {
+  const all = [...document.querySelectorAll('a[href], button, input, select, textarea, summary, [tabindex="0"]')]
+    .filter(e => e.checkVisibility() && !e.disabled && (e.type != 'radio' || e.checked));
+  const dialog = [...document.querySelectorAll('dialog')].find(e => e.checkVisibility());
+  const shows = e => [e, e.parentElement].some(e => getComputedStyle(e).outlineStyle != 'none');
+  window.unreached ??= new Set();
+  if (!unreached.size) all.filter(e => !dialog || dialog.contains(e)).forEach(e => unreached.add(e));
+  addEventListener('focusin', event => shows(event.target) && unreached.delete(event.target));
+  return all.length;
+}"""
 
 
 class Tour:
@@ -64,11 +75,22 @@ class Tour:
                 self.page.emulate_media(color_scheme=scheme)
                 self.page.screenshot(path=f"{sys.argv[2]}/{name}-{width}-{scheme}.png", full_page=True, caret="initial")
         assert not self.errors, self.errors
+        self.tab_through(name)
+
+    def tab_through(self, name: str) -> None:
+        """The Tab key must reach every control of the page, or of its open dialog, and show where it is."""
+        for _ in range(3):
+            for _ in range(self.page.evaluate(WATCH_FOCUS) + 3):
+                self.page.keyboard.press("Tab")
+            missed = self.page.evaluate("[...unreached].filter(e => e.isConnected).map(e => e.outerHTML)")
+            if not missed:
+                return
+        raise AssertionError((name, missed))
 
     def follow(self, *links: str) -> None:
         for link in links:
             with self.page.expect_navigation():
-                self.page.get_by_role("link", name=link, exact=True).first.click()
+                self.page.get_by_role("link", name=link, exact=True).first.press("Enter")
 
     def form(self, button: str, section: str = "", fields: dict | None = None):
         """Opens the form of a button where it is a dialog, and fills it in by its labels."""
@@ -76,7 +98,7 @@ class Tour:
         found = scope.get_by_role("button", name=button, exact=True).first
         form = found.locator("xpath=ancestor::form")
         if found.get_attribute("popovertarget"):
-            found.click()
+            found.press("Enter")
             form = self.page.locator("dialog:visible")
         for label, value in (fields or {}).items():
             field = form.get_by_label(label).first
@@ -86,7 +108,7 @@ class Tour:
     def do(self, button: str, section: str = "", fields: dict | None = None, fails: bool = False) -> None:
         form = self.form(button, section, fields)
         with self.page.expect_navigation():
-            form.get_by_role("button", name=button, exact=True).click()
+            form.get_by_role("button", name=button, exact=True).press("Enter")
         failures = self.page.locator("#failure").all_inner_texts()
         assert bool(failures) == fails, (button, failures)
 
@@ -193,6 +215,11 @@ class Tour:
         self.follow("Edit the trust policy")
         self.page.get_by_label("Policy text").fill(policy({"Action": "sts:AssumeRole", "Principal": {"AWS": f"{ARN}:user/ada"}}))
         self.sees("any other user", "#losses")
+        theirs = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": f"{ARN}:user/worker-07"}})
+        self.iam.update_assume_role_policy(RoleName="deploy", PolicyDocument=theirs)
+        self.do("Save", fails=True)
+        self.sees("Somebody has changed this policy since you opened it")
+        self.sees("worker-07", "#losses")
         self.do("Save")
         self.ada.assume_role(RoleArn=f"{ARN}:role/deploy", RoleSessionName="release")
         self.follow("Write an inline policy")
@@ -264,6 +291,8 @@ class Tour:
         self.follow("Back to ada")
         self.sees("not confirmed", ".reach li:has-text('n5')")
         self.look("quarantined")
+        self.follow("Users")
+        expect(self.page.locator("tr:has-text('quarantined') a")).to_have_text(["ada"])
         self.page.goto("/development")
         self.do("Connect", ASIA)
         expect(self.page.locator("#warning p")).to_have_count(0)

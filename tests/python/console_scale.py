@@ -8,6 +8,7 @@ import concurrent.futures
 import http.client
 import os
 import pathlib
+import shutil
 import ssl
 import statistics
 import sys
@@ -19,11 +20,16 @@ import botocore.awsrequest
 import botocore.credentials
 from aws_clients import READS, TRUST
 from permissions_callers import Door, Key
+from playwright.sync_api import sync_playwright
 from sign_in_stage import ACCOUNT, Browser, People, people
 
 ARN = f"arn:aws:iam::{ACCOUNT}"
 SETTINGS = '\n[[audit.decisions]]\nresource = "*"\n'
 CLIENTS, VIEWERS, SECONDS = 32, 20, 20
+TIMES = """() => {
+  const [paint] = performance.getEntriesByName('first-contentful-paint');
+  return paint && [performance.getEntriesByType('navigation')[0].responseEnd, paint.startTime];
+}"""
 
 
 def call_all(stage: People, action: str, forms: list[dict]) -> None:
@@ -81,15 +87,25 @@ def times(browser: Browser) -> None:
         *("/user?name=user-7", "/group?name=group-7", "/role?name=role-7", f"/policy?name={policy}", f"/edit?kind=policy&name={policy}"),
         *("/why?who=user-7&action=s3:PutObject&on=photos/7", "/audit", "/audit?on=user-7&show=decisions", "/audit?who=nobody", "/cluster"),
     )
-    draft = (f"/edit?kind=policy&name={policy}", {"PolicyDocument": READS.replace("Get", "Put")})
-    for address, form in (*((page, None) for page in pages), draft):
-        taken = []
-        for _ in range(3 if form else 11):
-            start = time.monotonic()
-            page = browser.send(address, form)
-            taken.append((time.monotonic() - start) * 1_000)
-            assert page.status == 200, page
-        print(f"median {statistics.median(taken):5.0f} ms, slowest {max(taken):5.0f} ms, {len(page.text) // 1_000:3} kB  {'a draft' if form else address}", flush=True)
+    with sync_playwright() as playwright:
+        chromium = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
+        page = chromium.new_page(base_url=browser.url, viewport={"width": 1440, "height": 900})
+        page.context.add_cookies([{"name": name, "value": value, "domain": "localhost", "path": "/", "secure": True} for name, value in browser.cookies.items() if value])
+        # The browser's own start is over after this.
+        page.goto("/signin")
+        time.sleep(5)
+        print("| page | arrived, median | first contentful paint, median | slowest |\n|---|---|---|---|")
+        for address in pages:
+            taken = []
+            for _ in range(11):
+                assert page.goto(address).status == 200 and "/signin" not in page.url
+                taken.append(page.wait_for_function(TIMES).json_value())
+                time.sleep(0.2)
+            arrived, painted = zip(*taken)
+            print(f"| `{address}` | {statistics.median(arrived):.0f} ms | {statistics.median(painted):.0f} ms | {max(painted):.0f} ms |", flush=True)
+    start = time.monotonic()
+    assert browser.send(f"/edit?kind=policy&name={policy}", {"PolicyDocument": READS.replace("Get", "Put")}).status == 200
+    print(f"gains and losses of a draft that 9,999 users have: {(time.monotonic() - start) * 1_000:.0f} ms")
 
 
 def load(stage: People, browser: Browser, viewers: int, is_busy: bool) -> float:

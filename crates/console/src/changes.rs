@@ -7,7 +7,7 @@ use crate::{
     frame::Page,
     kind::Kind,
     node::Refusal,
-    pages::{credentials, development, people, quarantine},
+    pages::{credentials, development, editor, people, quarantine},
     request::link,
     visit::Visit,
     xml::Xml,
@@ -88,6 +88,7 @@ async fn of_iam(visit: &Visit<'_>, operation: &str) -> Result<Outcome, Refusal> 
     else {
         return Err(Refusal::invalid("The console has no such form."));
     };
+    editor::check_base(visit).await?;
     let input = parameters(visit)?;
     let input: Vec<(&str, &str)> =
         input.iter().map(|(name, value)| (*name, value.as_str())).collect();

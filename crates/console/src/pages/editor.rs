@@ -7,6 +7,7 @@ mod target;
 mod usage;
 
 use askama::Template;
+use sha2::{Digest as _, Sha256};
 use tidegate_model::{DOCUMENT_BYTES_MAX, ROLE_INLINE_MAX};
 use tidegate_policy::{Finding, LintLevel, PolicyKind, lint_text};
 
@@ -20,6 +21,8 @@ use crate::{
 
 /// Findings that are shown.
 const FINDINGS_MAX: usize = 30;
+/// IAM's code for a change that has crossed another.
+const CROSSED: &str = "ConcurrentModification";
 
 #[derive(Template)]
 #[template(path = "editor.html")]
@@ -27,6 +30,8 @@ struct Editor<'a> {
     visit: &'a Visit<'a>,
     target: Target,
     draft: String,
+    /// The fingerprint of the text that the draft began with.
+    base: String,
     findings: Vec<Finding>,
     impact: Impact,
     may_save: bool,
@@ -74,6 +79,24 @@ fn checked(mut draft: String, kind: PolicyKind, fix: &str) -> (String, Vec<Findi
     (draft, findings)
 }
 
+fn fingerprint(target: &Target) -> String {
+    hex::encode(Sha256::digest(&target.text))
+}
+
+/// Refuses a draft that would undo somebody else's change unseen. IAM has no conditional write, so a
+/// change that has not reached this node yet still gets by.
+pub(crate) async fn check_base(visit: &Visit<'_>) -> Result<(), Refusal> {
+    let base = visit.posted("base");
+    if base.is_empty() || base == fingerprint(&Target::read(visit).await?) {
+        return Ok(());
+    }
+    Err(Refusal::new(
+        CROSSED,
+        "Somebody has changed this policy since you opened it. The gains and losses below compare \
+         your draft with the new text. Save again to replace that text.",
+    ))
+}
+
 pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     let target = Target::read(visit).await?;
     let saved = code::readable(&target.text);
@@ -99,6 +122,9 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
         };
         (draft, findings, impact)
     };
-    let editor = Editor { visit, target, draft, findings, impact, may_save };
+    let was_told = visit.failure.as_ref().is_some_and(|failure| failure.code == CROSSED);
+    let base = Some(visit.posted("base")).filter(|base| !base.is_empty() && !was_told);
+    let base = base.map_or_else(|| fingerprint(&target), str::to_owned);
+    let editor = Editor { visit, target, draft, base, findings, impact, may_save };
     Ok(Page::new(&editor.target.heading, &editor))
 }

@@ -1,6 +1,6 @@
 //! The lists of users, groups, roles and policies. The server searches, and pages by name.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use askama::Template;
 use tidegate_model::{AccountState, EntityKind};
@@ -40,11 +40,15 @@ impl Listed<'_> {
         format!("{}{}", if self.is_of_aws { "~" } else { "" }, self.name.to_ascii_lowercase())
     }
 
+    fn arn(&self, visit: &Visit<'_>, kind: Kind) -> String {
+        visit.arn(&format!("{}{}{}", kind.word(), self.path, self.name))
+    }
+
     /// The text by which operations name it.
     pub(super) fn reference(&self, visit: &Visit<'_>, kind: Kind) -> String {
         match kind {
             Kind::Policy if self.is_of_aws => policy_arn(visit, self.name),
-            Kind::Policy => visit.arn(&format!("policy{}{}", self.path, self.name)),
+            Kind::Policy => self.arn(visit, kind),
             _ => self.name.to_owned(),
         }
     }
@@ -151,6 +155,7 @@ struct Cell {
 struct Line<'a> {
     name: &'a str,
     address: String,
+    is_quarantined: bool,
     cells: Vec<Cell>,
 }
 
@@ -175,7 +180,7 @@ fn cells(
     report: Option<&Report<'_>>,
 ) -> Vec<Cell> {
     let (account, name) = (&snapshot.account, listed.name);
-    let arn = visit.arn(&format!("{}{}{name}", kind.word(), listed.path));
+    let arn = listed.arn(visit, kind);
     let cell = |column, text| Cell { column, text, is_alarming: false };
     let guarded = |column, action, text| {
         cell(column, if visit.may(action, &arn) { text } else { format!("needs {action}") })
@@ -225,9 +230,15 @@ pub(crate) async fn page(visit: &Visit<'_>, kind: Kind) -> Result<Page, Refusal>
     }
     let start = found.partition_point(|listed| listed.order().as_str() <= visit.query("after"));
     let last = found.get(start + ROWS_MAX - 1).filter(|_| found.len() > start + ROWS_MAX);
+    let quarantines = match kind {
+        Kind::User | Kind::Role => super::quarantine::all_standing(visit).await.unwrap_or_default(),
+        Kind::Group | Kind::Policy => Vec::new(),
+    };
+    let quarantined: BTreeSet<_> = quarantines.into_iter().map(|q| q.target_arn).collect();
     let lines = found.iter().skip(start).take(ROWS_MAX).map(|listed| Line {
         name: listed.name,
         address: kind.page(&listed.reference(visit, kind)),
+is_quarantined: quarantined.contains(&listed.arn(visit, kind)),
         cells: cells(visit, &snapshot, kind, listed, report.as_ref()),
     });
     let number = if found.is_empty() {

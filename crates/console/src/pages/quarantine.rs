@@ -56,9 +56,9 @@ impl<'a> Panel<'a> {
     pub(crate) async fn of(entity: &'a Entity<'a>) -> Self {
         let (visit, name, arn) = (entity.visit, entity.name(), entity.arn());
         let mut standing = Vec::new();
-        let listed = standing_against(visit, arn).await;
+        let listed = all_standing(visit).await;
         let unknown = listed.as_ref().err().map(|refusal| refusal.message.clone());
-        for quarantine in listed.unwrap_or_default() {
+        for quarantine in listed.unwrap_or_default().into_iter().filter(|q| q.target_arn == arn) {
             let id = &quarantine.quarantine_id;
             let lift =
                 Form::new("LiftQuarantine", "tidegate:LiftQuarantine", "Lift the quarantine")
@@ -90,7 +90,8 @@ impl<'a> Panel<'a> {
     }
 }
 
-async fn standing_against(visit: &Visit<'_>, arn: &str) -> Result<Vec<pb::Quarantine>, Refusal> {
+/// The account's quarantines of whole principals.
+pub(super) async fn all_standing(visit: &Visit<'_>) -> Result<Vec<pb::Quarantine>, Refusal> {
     let account_id = visit.viewer.account.to_string();
     visit.require("tidegate:ListQuarantines", &visit.arn("root"))?;
     let mut request =
@@ -102,7 +103,7 @@ async fn standing_against(visit: &Visit<'_>, arn: &str) -> Result<Vec<pb::Quaran
         found.extend(
             page.quarantines
                 .into_iter()
-                .filter(|q| q.target_arn == arn && q.access_key_id.is_empty()),
+                .filter(|q| q.access_key_id.is_empty()),
         );
         if page.next_page_token.is_empty() {
             return Ok(found);
