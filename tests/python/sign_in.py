@@ -327,6 +327,62 @@ def a_stolen_cache_file_ends_the_session_with_its_roles(stage):
 
 
 @test
+def an_access_key_adds_no_factor_under_the_consoles_policy(stage):
+    admin = Browser(stage).entered(stage.user("vera", "iam:*"))
+    assert admin.send("/users", {"Action": "CreateUser", "UserName": "val", "password": PASSWORD, "may_keep_factors": "on"}).status == 303
+    assert Browser(stage).entered("val").send("/me/app").codes
+    key = stage.iam.create_access_key(UserName="val")["AccessKey"]
+    thief = stage.cluster.client("iam", "n1", "/strong", keys=(key["AccessKeyId"], key["SecretAccessKey"]))
+    refused("AccessDenied", 403, lambda: thief.create_virtual_mfa_device(VirtualMFADeviceName="val"))
+
+
+@test
+def a_removed_factor_takes_sessions_and_half_done_sign_ins_along(stage):
+    def remove(name):
+        stage.iam.deactivate_mfa_device(UserName=name, SerialNumber=f"arn:aws:iam::{ACCOUNT}:mfa/{name}")
+
+    thief, _ = with_app(stage, "walt")
+    remove("walt")
+    until("the session ends", lambda: not thief.is_in())
+    for name, stop in (("wendy", remove), ("wim", lambda name: stage.tidegate("sign-in", "revoke", name))):
+        thief, seed = with_app(stage, name)
+        stage.iam.update_login_profile(UserName=name, Password=NEW, PasswordResetRequired=True)
+        page = thief.send("/signin/code", thief.sign_in(name, NEW).hidden | {"code": totp(seed, stage.now())})
+        assert page.heading == "Choose your own password"
+        stop(name)
+        assert "open too long" in thief.send("/signin/password", page.hidden | {"new": NEW * 2, "again": NEW * 2}).text
+
+
+@test
+def a_former_thief_has_only_a_strangers_tries(stage):
+    def anew(_, name):
+        stage.iam.delete_login_profile(UserName=name)
+        stage.iam.create_login_profile(UserName=name, Password=NEW)
+
+    def herself(own, _):
+        own.send("/me/password", {"old": PASSWORD, "new": NEW, "again": NEW})
+
+    for name, change in (("xena", anew), ("xia", herself)):
+        own, thief = Browser(stage).entered(stage.user(name, "iam:ChangePassword")), Browser(stage).entered(name)
+        change(own, name)
+        guess(thief, name, 7)
+        assert stage.wrong_tries(name) == 5
+    assert own.gets_in("xia", NEW)
+
+
+@test
+def an_old_session_makes_no_credential_for_its_user(stage):
+    iam = Cli(Browser(stage).entered(stage.user("yara", "signin:*", "iam:*"))).login().client("iam")
+    make = lambda: iam.create_service_specific_credential(UserName="yara", ServiceName="codecommit.amazonaws.com")
+    make()
+    key = stage.iam.create_access_key(UserName="yara")["AccessKey"]["AccessKeyId"]
+    stage.advance(301)
+    refused("AccessDenied", 403, make)
+    iam.update_access_key(AccessKeyId=key, Status="Inactive")
+    refused("AccessDenied", 403, lambda: iam.update_access_key(AccessKeyId=key, Status="Active"))
+
+
+@test
 def a_link_changes_no_field_of_a_form(stage):
     browser = Browser(stage).entered(stage.user("tom", "signin:*", "iam:*"))
     path = Cli(browser).path(answer="yes")

@@ -376,7 +376,7 @@ impl GroupState {
         };
         let access_key = envelope.caller.as_ref().map_or("", |c| &c.access_key);
         let reply = step.run(command, access_key)?;
-        step.follow_in_sign_in(command);
+        step.follow_in_sign_in(command, access_key);
         let place = step.account.place();
         Ok((records(origin(self.group), index, place, step.changes.writes), reply))
     }

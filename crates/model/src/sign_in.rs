@@ -68,11 +68,6 @@ impl Person {
         self.devices.iter().any(|known| known == device)
     }
 
-    /// Keeps only the device of the last sign-in. A thief of the old password may have the others.
-    pub(crate) fn forget_older_devices(&mut self) {
-        self.devices.drain(..self.devices.len().saturating_sub(1));
-    }
-
     /// The sign-in that waits under the hash of a ticket.
     pub fn waiting(&self, ticket: &[u8], now: u64) -> Option<&Pending> {
         self.pending.iter().find(|p| p.ticket == ticket && now < p.time + FRESH_MILLIS)

@@ -16,9 +16,9 @@ const WARN_EVERY: Duration = Duration::from_hours(24);
 const SAY_EVERY: Duration = Duration::from_mins(1);
 
 /// Warns every day of what ends within 30 days, or has ended.
-pub(crate) async fn run(core: Arc<Core>) {
+pub(crate) async fn run(core: Arc<Core>, console: Option<UnixMillis>) {
     let (node, authority) = core.own.expires;
-    let ends = [("node", node), ("authority", authority)];
+    let ends = [("node", node), ("authority", authority), ("console", console)];
     for (certificate, ends) in ends {
         let Some(ends) = ends else { continue };
         let seconds = i64::try_from(ends.0 / 1_000).unwrap_or(i64::MAX);
@@ -36,7 +36,7 @@ pub(crate) async fn run(core: Arc<Core>) {
 
 fn warning(ends: UnixMillis, now: UnixMillis) -> Option<String> {
     let Some(left) = ends.0.checked_sub(now.0) else {
-        return Some("the certificate has ended: other nodes refuse this one; issue a new one and start the node with it".into());
+        return Some("the certificate has ended: others refuse this node; issue a new one and start the node with it".into());
     };
     let left = Duration::from_millis(left);
     let days = left.as_secs() / (24 * 3_600);

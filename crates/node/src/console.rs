@@ -85,7 +85,9 @@ struct Door {
 pub(crate) fn greeting(settings: &Console, tls: Option<NodeTls>) -> Result<Greeting, TlsError> {
     let Some(tls) = tls.filter(|_| !settings.is_plain()) else { return Ok(Greeting::Plain) };
     match (&settings.certificate, &settings.key) {
-        (Some(certificate), Some(key)) => tls.presenting(certificate, key).map(Greeting::Aws),
+        (Some(certificate), Some(key)) => {
+            tls.presenting(certificate, key, &settings.host()).map(Greeting::Aws)
+        }
         _ => Ok(Greeting::Aws(tls)),
     }
 }

@@ -127,6 +127,7 @@ fn confirm(core: &Arc<Core>) -> Confirm {
 async fn listen(
     core: &Arc<Core>,
     tls: Option<NodeTls>,
+    console_greeting: Greeting,
     stopped: watch::Receiver<bool>,
     closed: watch::Receiver<bool>,
 ) -> Result<[Vec<JoinHandle<()>>; 2], StartError> {
@@ -136,7 +137,6 @@ async fn listen(
         .clone()
         .map_or_else(|| Greeting::KnownPeers(Arc::clone(&core.platform)), Greeting::Peers);
     let aws_greeting = tls.clone().map_or(Greeting::Plain, Greeting::Aws);
-    let console_greeting = console::greeting(&core.config.console, tls.clone())?;
     let client_greeting = tls.map_or(Greeting::Plain, Greeting::Clients);
     let listener = bind(&core.platform, &at.peer).await?;
     let listener = incoming(listener, peer_greeting, Proxies::default(), connections_max);
@@ -231,6 +231,11 @@ impl Node {
         let me = NodeId(config.node);
         let tls =
             if platform.tls() { Some(NodeTls::load(&config.tls, &config.cluster)?) } else { None };
+        let console_greeting = console::greeting(&config.console, tls.clone())?;
+        let console_ends = match &console_greeting {
+            Greeting::Aws(own) if config.console.certificate.is_some() => own.expires.0,
+            _ => None,
+        };
         let cluster_key = read_keys(&config)?;
         let recovery_key = config.recovery_key.as_deref().map(read_recovery_key).transpose()?;
         let store = open_store(&config, platform.as_ref())?;
@@ -373,7 +378,7 @@ impl Node {
         let _services = catalogue::services();
         grpc::prepare();
         warden.look().await?;
-        let [served, doors] = listen(&core, tls, stopped, closed).await?;
+        let [served, doors] = listen(&core, tls, console_greeting, stopped, closed).await?;
         tasks.extend(served);
         tasks.push(tokio::spawn(warden.watch(changes)));
         divergence::reopen(&core)?;
@@ -381,7 +386,7 @@ impl Node {
         tasks.push(tokio::spawn(divergence::run(Arc::clone(&core))));
         tasks.push(tokio::spawn(admission::run(Arc::clone(&core))));
         tasks.push(tokio::spawn(marks::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(certificates::run(Arc::clone(&core))));
+        tasks.push(tokio::spawn(certificates::run(Arc::clone(&core), console_ends)));
         tasks.push(tokio::spawn(founding::run(Arc::clone(&core))));
         tasks.push(tokio::spawn(voters::run(Arc::clone(&core))));
         tasks.push(tokio::spawn(upgrade::run(Arc::clone(&core))));

@@ -45,6 +45,9 @@ pub enum TlsError {
         /// Why.
         source: rustls::pki_types::pem::Error,
     },
+    /// The console's own certificate.
+    #[error("console.certificate does not go with {0}")]
+    Console(&'static str, #[source] rustls::Error),
     /// The certificates do not fit together.
     #[error("the certificates can't be used")]
     Unusable(#[source] Box<dyn std::error::Error + Send + Sync>),
@@ -117,16 +120,27 @@ impl NodeTls {
         })
     }
 
-    /// The same with another certificate for clients of HTTP.
-    pub(crate) fn presenting(self, certificate: &Path, key: &Path) -> Result<Self, TlsError> {
+    /// The same with another certificate for browsers, which call the node by `host`.
+    pub(crate) fn presenting(
+        self,
+        certificate: &Path,
+        key: &Path,
+        host: &str,
+    ) -> Result<Self, TlsError> {
         let chain = certificates(certificate)?;
+        if let Some((first, name)) = chain.first().zip(ServerName::try_from(host).ok()) {
+            rustls::server::ParsedCertificate::try_from(first)
+                .and_then(|parsed| rustls::client::verify_server_name(&parsed, &name))
+                .map_err(|e| TlsError::Console("console.url", e))?;
+        }
+        let expires = (chain.first().and_then(ends), self.expires.1);
         let key = PrivateKeyDer::from_pem_file(key)
             .map_err(|source| TlsError::Pem { path: key.display().to_string(), source })?;
         let mut config = ServerConfig::clone(self.aws.config());
         let certified = CertifiedKey::from_der(chain, key, config.crypto_provider())
-            .map_err(|e| TlsError::Unusable(e.into()))?;
+            .map_err(|e| TlsError::Console("console.key", e))?;
         config.cert_resolver = Arc::new(SingleCertAndKey::from(certified));
-        Ok(Self { aws: TlsAcceptor::from(Arc::new(config)), ..self })
+        Ok(Self { aws: TlsAcceptor::from(Arc::new(config)), expires, ..self })
     }
 
     /// Takes a peer's connection and says which node its certificate names.

@@ -238,7 +238,7 @@ pub(crate) async fn page(visit: &Visit<'_>, kind: Kind) -> Result<Page, Refusal>
     let lines = found.iter().skip(start).take(ROWS_MAX).map(|listed| Line {
         name: listed.name,
         address: kind.page(&listed.reference(visit, kind)),
-is_quarantined: quarantined.contains(&listed.arn(visit, kind)),
+        is_quarantined: quarantined.contains(&listed.arn(visit, kind)),
         cells: cells(visit, &snapshot, kind, listed, report.as_ref()),
     });
     let number = if found.is_empty() {

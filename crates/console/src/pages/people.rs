@@ -18,7 +18,8 @@ use crate::{
 
 const SERVICE: &str = "/tidegate.iam.v1.SignInService";
 
-/// The inline policy that lets a new user keep her own password and factors.
+/// The inline policy that lets a new user keep her own password and factors. Its condition leaves
+/// out access keys: a thief of one would add a factor of his own.
 pub(crate) const OWN_SIGN_IN: &str = r#"{
   "Version": "2012-10-17",
   "Statement": {
@@ -28,7 +29,8 @@ pub(crate) const OWN_SIGN_IN: &str = r#"{
       "arn:*:iam::*:user/${aws:username}",
       "arn:*:iam::*:mfa/${aws:username}",
       "arn:*:iam::*:mfa/${aws:username}-??????"
-    ]
+    ],
+    "Condition": {"Null": {"aws:MultiFactorAuthPresent": "false"}}
   }
 }"#;
 

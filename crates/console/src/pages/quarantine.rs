@@ -100,11 +100,7 @@ pub(super) async fn all_standing(visit: &Visit<'_>) -> Result<Vec<pb::Quarantine
     loop {
         let page: pb::ListQuarantinesResponse =
             visit.grpc(&format!("{SERVICE}/ListQuarantines"), &request).await?;
-        found.extend(
-            page.quarantines
-                .into_iter()
-                .filter(|q| q.access_key_id.is_empty()),
-        );
+        found.extend(page.quarantines.into_iter().filter(|q| q.access_key_id.is_empty()));
         if page.next_page_token.is_empty() {
             return Ok(found);
         }

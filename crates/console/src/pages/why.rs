@@ -24,6 +24,9 @@ use crate::{
     words::{several, short},
 };
 
+/// Pairs of key and value in one question.
+const CONDITIONS_MAX: usize = 64;
+
 #[derive(Template)]
 #[template(path = "why.html")]
 struct Why<'a> {
@@ -128,6 +131,9 @@ fn conditions<'a>(visit: &Visit<'a>) -> impl Iterator<Item = &'a str> {
 }
 
 fn context(visit: &Visit<'_>) -> Result<Context, Refusal> {
+    if conditions(visit).count() > CONDITIONS_MAX {
+        return Err(Refusal::invalid(format!("Give at most {CONDITIONS_MAX} conditions.")));
+    }
     let mut context = Context::default();
     for pair in conditions(visit) {
         let (key, value) = pair

@@ -9,9 +9,9 @@ use crate::{
     command::caller_kind,
     mfa::{MFA_DEVICES_PER_USER_MAX, MfaDevice},
     region::{Quarantine, ROOT_ENTITY, Subject},
-    resource::{Body, Change, ChangeResource, Resource},
+    resource::{Body, Change, ChangeResource, Resource, holder},
     sign_in::{
-        ChangeSignIn, Lockout, NewDevice, NewProvider, Passkey, Revoke, Rules, Session,
+        ChangeSignIn, Lockout, NewDevice, NewProvider, Passkey, Person, Revoke, Rules, Session,
         SignInChange, session_in,
     },
     validate,
@@ -53,9 +53,14 @@ pub(super) fn check_fresh(
     let changes_factor = match command {
         // With a key or a password of her own choice, a thief would need no fresh sign-in.
         Command::CreateAccessKey(c) => is_own(&c.user),
-        Command::ChangeResource(c) => {
-            c.kind == ResourceKind::LoginProfile as u32 && is_own(&c.name)
-        }
+        Command::UpdateAccessKey(c) => c.active && !c.delete && is_own(&c.user),
+        Command::ChangeResource(c) => match ResourceKind::from_number(c.kind) {
+            Some(ResourceKind::LoginProfile) => is_own(&c.name),
+            Some(kind) if kind.is_held() => {
+                !matches!(c.change, Some(Change::Delete(_))) && is_own(holder(&c.name).0)
+            }
+            _ => false,
+        },
         Command::EnableMfaDevice(_) | Command::DeactivateMfaDevice(_) => true,
         Command::ChangeSignIn(c) => matches!(
             c.change,
@@ -121,9 +126,7 @@ impl Step<'_> {
                     .extract_if(.., |passkey| passkey.id == *id)
                     .next()
                     .ok_or_else(|| Rejection::no_such("passkey", id))?;
-                if account.factors(&c.user) == 1 {
-                    person.recovery_codes.clear();
-                }
+                self.factor_removed(&c.user, &mut person, access_key);
             }
             SignInChange::AddDevice(new) => self.add_device(&c.user, new)?,
             SignInChange::SetRecoveryCodes(_) if account.factors(&c.user) == 0 => {
@@ -137,11 +140,18 @@ impl Step<'_> {
             SignInChange::SetRootPassword(_) if entity != ROOT_ENTITY => return Err(mismatch()),
             SignInChange::SetRootPassword(hash) => {
                 self.set_root_password(&mut person, hash);
+                self.forget_other_devices(&mut person, access_key);
                 person.lockout = Lockout::default();
                 self.end_sessions(|session| session.entity == entity);
             }
             SignInChange::Unlock(_) => person.lockout = Lockout::default(),
-            SignInChange::Revoke(which) => self.revoke(entity, which, access_key)?,
+            SignInChange::Revoke(which) => {
+                self.revoke(entity, which, access_key)?;
+                // A sign-in that is half done would become a session.
+                if !which.is_own && which.id.is_empty() && which.role.is_empty() {
+                    person.pending.clear();
+                }
+            }
             SignInChange::SetPci(is_pci) => {
                 self.put_body(account.id().as_str(), Body::SignInRules(Rules { is_pci: *is_pci }));
             }
@@ -210,6 +220,14 @@ impl Step<'_> {
         if self.account.resource(kind, &name).is_none() {
             self.check_room(kind)?;
         }
+        let (arn, client) = (&new.provider.arn, &new.provider.client_id);
+        if self
+            .account
+            .sign_in_providers()
+            .any(|(r, old)| r.name == name && (&old.arn, &old.client_id) != (arn, client))
+        {
+            self.end_sessions(|session| session.provider == name);
+        }
         let body = Some(Body::SignInProvider(Box::new(new.provider.clone())));
         self.put_resource(
             kind,
@@ -251,15 +269,22 @@ impl Step<'_> {
     }
 
     /// Draws the consequences of a command that has succeeded. Older versions have no record that it touches.
-    pub(super) fn follow_in_sign_in(&mut self, command: &Command) {
+    pub(super) fn follow_in_sign_in(&mut self, command: &Command, access_key: &str) {
         let account = self.account;
         match command {
-            Command::ChangePassword(c) => self.password_changed(&c.user, false),
+            Command::ChangePassword(c) => self.password_changed(&c.user, |step, person| {
+                step.forget_other_devices(person, access_key);
+            }),
             Command::ChangeResource(c) if c.kind == ResourceKind::LoginProfile as u32 => {
                 match &c.change {
                     Some(Change::Update(Resource { body: Some(body), .. }))
                         if !body.has_new_secret() => {}
-                    _ => self.password_changed(&c.name, true),
+                    Some(Change::Delete(_)) => {
+                        self.password_changed(&c.name, |_, person| person.devices.clear());
+                    }
+                    // An administrator's reset unlocks her.
+                    _ => self
+                        .password_changed(&c.name, |_, person| person.lockout = Lockout::default()),
                 }
             }
             Command::Delete(c) if EntityKind::from_number(c.kind) == Some(EntityKind::User) => {
@@ -267,11 +292,11 @@ impl Step<'_> {
                     self.delete_named(ResourceKind::Person, entity);
                 }
             }
-            Command::DeactivateMfaDevice(c) if account.factors(&c.user) == 1 => {
+            Command::DeactivateMfaDevice(c) => {
                 if let Some((mut person, entity)) =
                     account.person(&c.user).cloned().zip(account.entity_of(&c.user))
                 {
-                    person.recovery_codes.clear();
+                    self.factor_removed(&c.user, &mut person, access_key);
                     self.put_body(entity, Body::Person(Box::new(person)));
                 }
             }
@@ -285,19 +310,31 @@ impl Step<'_> {
         }
     }
 
-    /// Ends a user's sessions. An administrator's reset also unlocks her.
-    fn password_changed(&mut self, user: &str, is_reset: bool) {
+    /// Keeps only the calling session's device. A thief of the old password may have the others.
+    fn forget_other_devices(&self, person: &mut Person, access_key: &str) {
+        let calling = self.account.sign_in_sessions().find(|session| session.id == access_key);
+        person.devices.retain(|device| calling.is_some_and(|session| session.device == *device));
+    }
+
+    /// The factor may have been a thief's. So all sign-ins of the user end, but for the calling one.
+    fn factor_removed(&mut self, user: &str, person: &mut Person, access_key: &str) {
+        let account = self.account;
+        if account.factors(user) == 1 {
+            person.recovery_codes.clear();
+        }
+        person.pending.clear();
+        self.end_sessions(|s| account.entity_of(user) == Some(&s.entity) && s.id != access_key);
+    }
+
+    /// Ends a user's sign-ins, and makes one more change of her state.
+    fn password_changed(&mut self, user: &str, change: impl FnOnce(&Self, &mut Person)) {
         let account = self.account;
         let Some((mut person, entity)) = account.person(user).cloned().zip(account.entity_of(user))
         else {
             return;
         };
         person.pending.clear();
-        if is_reset {
-            person.lockout = Lockout::default();
-        } else {
-            person.forget_older_devices();
-        }
+        change(self, &mut person);
         self.put_body(entity, Body::Person(Box::new(person)));
         self.end_sessions(|session| session.entity == entity);
     }

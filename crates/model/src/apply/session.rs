@@ -34,12 +34,25 @@ pub(super) fn check_command(caller: &CallerRef, command: &Command) -> Result<(),
 
 /// Refuses to let anybody but the root user itself change the root user's access keys and MFA devices: whoever could give it a key would be it.
 pub(super) fn check_root_alone(command: &Command, resolved: &Resolved) -> Result<(), Rejection> {
+    use crate::sign_in::{
+        ChangeSignIn,
+        SignInChange::{AddDevice, AddPasskey, RemovePasskey, SetRecoveryCodes, Unlock},
+    };
     let user = match command {
         Command::CreateAccessKey(c) => &c.user,
         Command::UpdateAccessKey(c) => &c.user,
         Command::EnableMfaDevice(c) => &c.user,
         Command::ResyncMfaDevice(c) => &c.user,
         Command::DeactivateMfaDevice(c) => &c.user,
+        // Whoever could unlock it could guess its password without end.
+        Command::ChangeSignIn(ChangeSignIn {
+            user,
+            change:
+                Some(
+                    AddDevice(_) | AddPasskey(_) | RemovePasskey(_) | SetRecoveryCodes(_)
+                    | Unlock(_),
+                ),
+        }) => user,
         _ => return Ok(()),
     };
     if !user.is_empty() || resolved.principal.kind == PrincipalKind::Root {

@@ -152,7 +152,10 @@ impl Step<'_> {
             person.devices.retain(|known| *known != c.device);
             push_bounded(&mut person.devices, c.device.clone());
             person.signed_in = now;
-            self.begin(session, !c.new_password.is_empty());
+            self.begin(
+                &Session { device: c.device.clone(), ..session.clone() },
+                !c.new_password.is_empty(),
+            );
         }
         self.put_body(&c.entity, Body::Person(Box::new(person)));
         Ok(Reply::Done(true))
@@ -222,7 +225,6 @@ impl Step<'_> {
         login.remember();
         (login.hash, login.changed) = (hash.to_owned(), self.time);
         root.pending.clear();
-        root.forget_older_devices();
         root.password_makers.clone_from(&self.makers);
     }
 

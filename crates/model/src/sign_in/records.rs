@@ -98,6 +98,8 @@ crate::resource::messages! {
         grant: Option<Grant> = (message, optional, tag = "11");
         /// The id of the browser's session that has let a command line in.
         parent: String = (string, tag = "12");
+        /// The browser's entry in [`Person::devices`]; empty for roles.
+        device: Vec<u8> = (bytes = "vec", tag = "13");
     }
     /// The authorization code or the refresh token of a command line.
     Grant {

@@ -131,7 +131,10 @@ async fn write_group(
         let at = Dot { origin, sequence: image.index };
         records = begin_anew(records, config, identity, at);
     }
-    records.retain(|record| record.value.is_some());
+    // Temporary credentials end with their cluster.
+    let is_session =
+        |key| matches!(key, Some(Key::Resource(_, tidegate_model::ResourceKind::SignInSession, _)));
+    records.retain(|record| record.value.is_some() && !is_session(Key::decode(&record.key)));
     let known = |of| of == origin || past.iter().any(|(past, _)| *past == of);
     if let Some(record) = records.iter().find(|record| !known(record.dot.origin)) {
         let what = format!("{} is newer than the directory", record.dot.origin);

@@ -29,6 +29,14 @@ fn is_localhost(origin: &str) -> bool {
 }
 
 impl Console {
+    /// The host of the URL: the name in the certificate, and the relying party of passkeys.
+    pub fn host(&self) -> String {
+        Url::parse(&self.url)
+            .ok()
+            .and_then(|url| url.host_str().map(str::to_owned))
+            .unwrap_or_default()
+    }
+
     /// True for the console's origin. On localhost any port counts: each node has its own.
     pub fn is_own_origin(&self, origin: &str) -> bool {
         if self.is_plain() {
@@ -54,12 +62,16 @@ impl Console {
         }
         let is_origin = Url::parse(&self.url).is_ok_and(|url| {
             (url.scheme() == "https" || self.is_plain())
+                && url.domain().is_some()
                 && url.origin().ascii_serialization() == self.url
         });
         if is_origin || (self.url.is_empty() && listen.is_empty()) {
             return Ok(());
         }
-        refuse("console.url", "an origin such as https://iam.example.com is needed, without a path")
+        refuse(
+            "console.url",
+            "an origin such as https://iam.example.com is needed: no path, and no IP address",
+        )
     }
 }
 

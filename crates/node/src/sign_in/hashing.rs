@@ -13,7 +13,7 @@ use std::{
 use parking_lot::Mutex;
 use tidegate_authn::{Secret, verify_password};
 use tidegate_service::ServiceError;
-use tokio::sync::oneshot;
+use tokio::{sync::oneshot, time::Instant};
 
 use super::{busy, passwords::blocking};
 use crate::{
@@ -29,6 +29,8 @@ const QUEUED_MAX: usize = 64;
 const SOURCES_MAX: usize = 65_536;
 /// A try waits this long.
 const WAIT: Duration = Duration::from_secs(2);
+/// The time of a check is rounded up to these steps: a real hash varies more than the wait in its place.
+const STEP: Duration = Duration::from_millis(100);
 /// The counts of all sources are halved this often.
 const HALF_LIFE: Duration = Duration::from_mins(5);
 
@@ -131,15 +133,29 @@ impl Queue {
         turn
     }
 
-    /// True if the password has this hash. The try counts against its source until it is forgiven.
+    /// Gives true if the password has this hash, and the rounded end of the check.
+    /// The try counts against its source until it is forgiven.
     pub(super) async fn check(
         &self,
         core: &Core,
         source: &Source,
         password: &str,
         hash: Option<String>,
-    ) -> Result<bool, ServiceError> {
+    ) -> Result<(bool, Instant), ServiceError> {
         let turn = self.turn(source, core.platform.monotonic()).await.ok_or_else(busy)?;
+        let start = Instant::now();
+        let is_right = self.hash(core, turn, password, hash).await?;
+        let steps = u32::try_from(start.elapsed().as_millis() / STEP.as_millis()).unwrap_or(0);
+        Ok((is_right, start + STEP * (steps + 1)))
+    }
+
+    async fn hash(
+        &self,
+        core: &Core,
+        turn: Turn,
+        password: &str,
+        hash: Option<String>,
+    ) -> Result<bool, ServiceError> {
         let Some(hash) = hash else {
             let last = self.state.lock().last;
             tokio::time::sleep(last.unwrap_or(Duration::from_millis(30))).await;

@@ -29,17 +29,9 @@ const CREDENTIAL_BYTES_MAX: usize = 4_096;
 /// The browser waits this long for the person.
 const TIMEOUT: Duration = Duration::from_mins(5);
 
-/// The host of the console's URL: the relying party's id.
-pub(super) fn console_name(config: &NodeConfig) -> String {
-    url::Url::parse(&config.console.url)
-        .ok()
-        .and_then(|url| url.host_str().map(str::to_owned))
-        .unwrap_or_default()
-}
-
 /// Refuses settings that would make the cluster's passkeys useless by mistake.
 pub(crate) fn check_console_name(config: &NodeConfig, view: &View) -> Result<(), String> {
-    let name = console_name(config);
+    let name = config.console.host();
     let accounts = view.groups.values().flat_map(tidegate_model::GroupState::accounts);
     let mut names = accounts
         .flat_map(|account| {
@@ -63,7 +55,7 @@ fn verifier(r: &Request<'_>) -> Result<WebauthnCore, ServiceError> {
     let origins = vec![r.origin().parse().map_err(internal)?];
     Ok(WebauthnCore::new_unsafe_experts_only(
         "Tidegate",
-        &console_name(&r.core.config),
+        &r.core.config.console.host(),
         origins,
         TIMEOUT,
         None,
@@ -91,7 +83,7 @@ fn short_id(credential_id: &[u8]) -> String {
 pub(super) fn ask(r: &Request<'_>) -> Ceremony {
     r.begin_flow();
     let time = r.core.platform.real_wall().0;
-    let options = json!({ "challenge": challenge(r, time), "rpId": console_name(&r.core.config), "userVerification": "preferred", "timeout": TIMEOUT.as_millis() });
+    let options = json!({ "challenge": challenge(r, time), "rpId": r.core.config.console.host(), "userVerification": "preferred", "timeout": TIMEOUT.as_millis() });
     Ceremony { options: options.to_string(), time }
 }
 
@@ -188,7 +180,7 @@ pub(super) fn register(
         id: short_id(&made.cred_id),
         label: r.field("label").chars().filter(|c| !c.is_control()).take(40).collect(),
         credential,
-        console: console_name(&r.core.config),
+        console: r.core.config.console.host(),
         counter: made.counter,
         ..Passkey::default()
     })

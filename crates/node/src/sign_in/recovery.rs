@@ -62,7 +62,7 @@ pub(super) async fn order(r: &Request<'_>) -> Outcome {
         denied("The cluster has no recovery key: give every voter the setting recovery_key.")
     })?;
     let signed =
-        [&console_name(&core.config), r.field("account"), r.field("time"), r.field("code_hash")]
+        [&core.config.console.host(), r.field("account"), r.field("time"), r.field("code_hash")]
             .map(str::to_owned);
     let signature = hex::decode(r.field("signature")).unwrap_or_default();
     let verify = move || {

@@ -247,6 +247,11 @@ impl Candidate {
     /// The factor that a typed code belongs to, with its name.
     fn factor_of(&self, r: &Request<'_>) -> Result<Option<(Factor, String)>, ServiceError> {
         let (state, code) = (&self.state, r.field("code").replace([' ', '-'], ""));
+        // First, since it needs no sealing key.
+        let hash = recovery_hash(&self.entity, &code);
+        if state.person(&self.user).is_some_and(|person| person.recovery_codes.contains(&hash)) {
+            return Ok(Some((Factor::RecoveryCode(hash), "recovery code".to_owned())));
+        }
         for (resource, device) in state.mfa_devices_of(&self.user) {
             let seed =
                 r.core.open_secret(state.id(), &state.mfa_arn(resource), &device.sealed_seed)?;
@@ -258,10 +263,7 @@ impl Candidate {
                 return Ok(Some((Factor::Code(used), state.mfa_serial(resource))));
             }
         }
-        let hash = recovery_hash(&self.entity, &code);
-        let has_it =
-            state.person(&self.user).is_some_and(|person| person.recovery_codes.contains(&hash));
-        Ok(has_it.then(|| (Factor::RecoveryCode(hash), "recovery code".to_owned())))
+        Ok(None)
     }
 }
 
@@ -294,9 +296,9 @@ pub(super) async fn password(r: &Request<'_>) -> Outcome {
     let open = found.as_ref().filter(|who| who.may_try(r));
     let stored = open.and_then(|who| who.state.password(&who.user)).map(|login| login.hash.clone());
     let source = found.as_ref().map_or(Source::of(r.address), |who| who.source(r));
-    let is_right =
+    let (is_right, checked) =
         r.core.heavy.sign_ins.check(r.core, &source, r.field("password"), stored.clone()).await?;
-    let (end, ticket, mut is_waiting) = (Instant::now() + FLOOR, r.draw(), false);
+    let (end, ticket, mut is_waiting) = (checked + FLOOR, r.draw(), false);
     if let Some((who, password)) = open.zip(stored) {
         let attempt = Attempt { password, ..who.attempt() };
         if !is_right {
