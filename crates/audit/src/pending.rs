@@ -21,6 +21,10 @@ crate::messages! {
         error_code: String = (string, tag = "4");
         /// Its message.
         error_message: String = (string, tag = "5");
+        /// In a log entry, in the place of `event`: the same, packed with LZ4.
+        packed: Bytes = (bytes = "bytes", tag = "6");
+        /// So many bytes at the start of the entry are the dictionary of `packed`.
+        command_bytes: u64 = (uint64, tag = "7");
     }
     /// A row of the store.
     PendingRow {
@@ -61,6 +65,27 @@ struct Head {
 }
 
 impl Pending {
+    /// Packs the event against its encoded command, which has the same caller and parameters.
+    pub fn pack_against(&mut self, command: &[u8]) {
+        let packed = lz4_flex::block::compress_prepend_size_with_dict(&self.event, command);
+        if packed.len() < self.event.len() {
+            (self.event, self.packed) = (Bytes::new(), packed.into());
+            self.command_bytes = command.len() as u64;
+        }
+    }
+
+    /// Reads what a log entry carries. `None`: it has no event, or one of more than `bytes_max`.
+    pub fn of_entry(entry: &[u8], carried: Bytes, bytes_max: usize) -> Option<Self> {
+        let Self { mut event, node, packed, command_bytes, .. } = Self::decode(carried).ok()?;
+        if !packed.is_empty() {
+            let command = entry.get(..usize::try_from(command_bytes).ok()?)?;
+            let sized = lz4_flex::block::uncompressed_size(&packed).ok();
+            let (size, packed) = sized.filter(|(size, _)| *size <= bytes_max)?;
+            event = lz4_flex::block::decompress_with_dict(packed, size, command).ok()?.into();
+        }
+        (1..=bytes_max).contains(&event.len()).then(|| Self { event, node, ..Self::default() })
+    }
+
     /// The event's entry in [`Index::ids`](crate::Index::ids); `None`: it can't be read.
     pub fn id_term(&self) -> Option<i64> {
         Head::decode(self.event.clone()).ok().map(|head| id_term(head.account, &head.id))
@@ -78,5 +103,26 @@ impl Pending {
             event.id = event.derived_id(b"refused");
             event.fail(&self.error_code, &self.error_message);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_gives_its_event_back_in_both_forms_and_within_its_bound() {
+        let command: Vec<u8> = (0..=u8::MAX).collect();
+        let plain = Pending { event: command.clone().into(), node: 2, ..Pending::default() };
+        let mut packed = plain.clone();
+        packed.pack_against(&command);
+        assert!(packed.encoded_len() < 40);
+        for form in [&plain, &packed] {
+            let carried = Bytes::from(form.encode_to_vec());
+            let entry = [&command[..], &carried].concat();
+            assert_eq!(Pending::of_entry(&entry, carried.clone(), 256).as_ref(), Some(&plain));
+            assert_eq!(Pending::of_entry(&entry, carried, 255), None);
+        }
+        assert_eq!(Pending::of_entry(&[], packed.encode_to_vec().into(), 256), None);
     }
 }

@@ -209,7 +209,20 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let mut batch = Batch::default();
         batch.put(Tree::Meta, self.meta_key("purged"), row::seal(&wire::log_id(&log_id)));
-        self.remove(0, log_id.index, &mut batch)?;
+        // A log has no gaps, so its first row names all others, and nobody reads them.
+        let last = self.log_key(log_id.index);
+        let engine = self.store.engine();
+        let first =
+            engine.scan(Tree::Log, Bound::Included(&self.log_key(0)), Bound::Included(&last), 1);
+        match (first.map_err(io_error)?.first(), engine.get(Tree::Log, &last).map_err(io_error)?) {
+            (Some((_, first)), Some(_)) => {
+                for index in read_row(first)?.log_id.index..=log_id.index {
+                    batch.delete(Tree::Log, self.log_key(index));
+                }
+            }
+            // A snapshot has come from far beyond its end.
+            _ => self.remove(0, log_id.index, &mut batch)?,
+        }
         self.tail.lock().purge(log_id.index);
         self.apply(&batch)
     }

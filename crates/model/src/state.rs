@@ -517,13 +517,21 @@ pub struct GroupState {
     pub(crate) group: GroupId,
     pub(crate) accounts: OrdMap<u64, Arc<AccountState>>,
     pub(crate) requests: Requests,
+    /// The accounts that have a fence.
+    fenced: OrdSet<u64>,
     pub(crate) version: Option<u32>,
 }
 
 impl GroupState {
     /// An empty group.
     pub fn new(group: GroupId) -> Self {
-        Self { group, accounts: OrdMap::new(), requests: Requests::default(), version: None }
+        Self {
+            group,
+            accounts: OrdMap::new(),
+            requests: Requests::default(),
+            fenced: OrdSet::new(),
+            version: None,
+        }
     }
 
     /// The version that the group is applied by.
@@ -580,6 +588,11 @@ impl GroupState {
             }
         };
         account.absorb(&key, record.value.as_ref(), record.stamp.revision)?;
+        if account.place.fence.is_some() {
+            self.fenced.insert(number);
+        } else {
+            self.fenced.remove(&number);
+        }
         if record.value.is_none() && account.is_empty() && account.place.fence.is_none() {
             self.accounts.remove(&number);
         } else {

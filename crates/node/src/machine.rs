@@ -61,6 +61,13 @@ impl AnyState {
         }
     }
 
+    fn for_view(&self) -> Self {
+        match self {
+            Self::Directory(_) => self.clone(),
+            Self::Accounts(state) => Self::Accounts(state.for_view()),
+        }
+    }
+
     fn version(&self) -> u32 {
         match self {
             Self::Directory(state) => state.version(),
@@ -406,7 +413,8 @@ impl Machine for GroupMachine {
                 continue;
             };
             let applied = self.applied(&mut inner.state, *at, &envelope, &records)?;
-            events.add(&envelope.audit, (self.group, at.index), &applied.outcome);
+            let carried = (payload.as_deref().unwrap_or_default(), envelope.audit);
+            events.add(carried, (self.group, at.index), &applied.outcome);
             responses.push(applied.outcome.encode_to_vec().into());
             let trace = (!envelope.trace.is_empty()).then_some(envelope.trace);
             add_to(&mut frames, origin, at.index, &applied.records, trace);
@@ -432,7 +440,7 @@ impl Machine for GroupMachine {
     fn stored(&self, at: EntryPosition, leading: bool) {
         let (state, step) = {
             let mut inner = self.inner.lock();
-            (inner.state.clone(), inner.step.take())
+            (inner.state.for_view(), inner.step.take())
         };
         if at.index < self.gossiped {
             return;

@@ -14,7 +14,12 @@ pub struct AccountIdError(Box<str>);
 impl AccountId {
     /// The account with this number; an error from 10^12 on.
     pub fn from_u64(number: u64) -> Result<Self, AccountIdError> {
-        format!("{number:012}").parse()
+        let (mut digits, mut rest) = ([b'0'; 12], number);
+        for digit in digits.iter_mut().rev() {
+            *digit += (rest % 10) as u8;
+            rest /= 10;
+        }
+        if rest == 0 { Ok(Self(digits)) } else { Err(AccountIdError(number.to_string().into())) }
     }
 
     /// The id as a number.

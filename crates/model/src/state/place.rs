@@ -38,6 +38,17 @@ impl AccountState {
 }
 
 impl GroupState {
+    /// A copy for readers. It has the remembered requests only where a move may read them: while they
+    /// are shared, each write copies a path through each of their trees.
+    #[must_use]
+    pub fn for_view(&self) -> Self {
+        let mut copy = self.clone();
+        if self.fenced.is_empty() {
+            copy.requests = crate::requests::Requests::default();
+        }
+        copy
+    }
+
     /// How an account stands here; `None`: there is nothing of it.
     pub fn place(&self, id: AccountId) -> Option<&Place> {
         self.accounts.get(&id.as_u64()).map(|account| &account.place)

@@ -22,13 +22,14 @@ use tidegate_audit::{
 };
 use tidegate_authn::merkle;
 use tidegate_consensus::ENTRY_MAX;
-use tidegate_model::{AccountState, Command, Envelope};
+use tidegate_model::{AccountState, Command, Envelope, version::PACKED_EVENTS};
 use tidegate_proto::peer::v1::Arrival;
 use tidegate_query::{Code, Refusal};
+use tidegate_replica::GroupId;
 use tidegate_service::{Caller, Reason, ServiceError};
 
 use super::{check_writable, facts, now, operator, pending, unrecorded};
-use crate::{carrying, core::Core, dial::PeerIdentity, operations};
+use crate::{carrying, core::Core, dial::PeerIdentity, operations, upgrade};
 
 /// The header of an answer that names its event.
 const EVENT_ID: &str = "x-tidegate-event-id";
@@ -167,7 +168,11 @@ pub(crate) fn answered_elsewhere() {
 ///
 /// # Errors
 /// `DiskFull`: this node can't write records.
-pub(crate) fn entry(core: &Core, envelope: &Envelope) -> Result<Bytes, ServiceError> {
+pub(crate) fn entry(
+    core: &Core,
+    group: GroupId,
+    envelope: &Envelope,
+) -> Result<Bytes, ServiceError> {
     let bytes = envelope.to_bytes();
     // A recovery must go through. The others are steps around the call's own change.
     if matches!(
@@ -193,7 +198,11 @@ pub(crate) fn entry(core: &Core, envelope: &Envelope) -> Result<Bytes, ServiceEr
         event
     });
     let Some(event) = event.flatten() else { return Ok(bytes) };
-    let audit = Pending { event, node: core.me.0, ..Pending::default() }.encode_to_vec().into();
+    let mut pending = Pending { event, node: core.me.0, ..Pending::default() };
+    if upgrade::version_of(&core.views.load(), group) >= PACKED_EVENTS {
+        pending.pack_against(&bytes);
+    }
+    let audit = pending.encode_to_vec().into();
     // Protobuf reads two messages in a row as one.
     Ok([bytes, Envelope { audit, ..Envelope::default() }.to_bytes()].concat().into())
 }

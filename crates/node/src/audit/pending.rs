@@ -53,12 +53,11 @@ impl Applying {
     /// Adds the event that an entry carries, with the entry's outcome.
     pub(crate) fn add(
         &mut self,
-        carried: &Bytes,
+        (entry, carried): (&[u8], Bytes),
         (group, index): (GroupId, u64),
         outcome: &Outcome,
     ) {
-        let Some(mut pending) =
-            Pending::decode(carried.clone()).ok().filter(|p| !p.event.is_empty())
+        let Some(mut pending) = Pending::of_entry(entry, carried, tidegate_consensus::ENTRY_MAX)
         else {
             return;
         };

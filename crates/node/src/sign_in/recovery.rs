@@ -12,9 +12,7 @@ use tidegate_policy::UnixMillis;
 use tidegate_service::{Reason, ServiceError};
 
 use super::{
-    busy, denied, invalid,
-    passkeys::console_name,
-    passwords,
+    busy, denied, invalid, passwords,
     reply::{self, Outcome, page, redirect},
     request::Request,
 };
