@@ -1,6 +1,7 @@
 //! The state of one group as a persistent value: cloning it costs nothing, and a clone never changes.
 
 mod equal;
+mod group;
 mod partition;
 mod place;
 
@@ -11,23 +12,20 @@ use imbl::{OrdMap, OrdSet};
 use parking_lot::Mutex;
 use prost::Message;
 use tidegate_policy::{AccountId, Arn, CompiledPolicy, PolicyKind, PolicySource, aws_managed};
-use tidegate_replica::{GroupId, Record};
+use tidegate_replica::Record;
 
 use crate::{
     EntityKind, Key, ResourceKind,
     caller::Resolved,
     federation::Outbound,
-    record::{
-        AccessKey, Account, ApplyVersion, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role,
-        User,
-    },
+    record::{AccessKey, Account, Edge, Group, InlinePolicy, Policy, PolicyVersion, Role, User},
     region::{Lift, Quarantine, VoidSessions},
-    requests::Requests,
     resource::Resource,
     trusted::Trust,
     validate::compiled,
 };
 
+pub use group::GroupState;
 pub use place::Place;
 
 /// A record that can't be used. It is set aside; nothing was changed.
@@ -509,105 +507,4 @@ pub struct Applied {
     pub local: Vec<LocalRow>,
     /// What to tell the caller.
     pub outcome: crate::Outcome,
-}
-
-/// All accounts of one group.
-#[derive(Clone, Debug, PartialEq)]
-pub struct GroupState {
-    pub(crate) group: GroupId,
-    pub(crate) accounts: OrdMap<u64, Arc<AccountState>>,
-    pub(crate) requests: Requests,
-    /// The accounts that have a fence.
-    fenced: OrdSet<u64>,
-    pub(crate) version: Option<u32>,
-}
-
-impl GroupState {
-    /// An empty group.
-    pub fn new(group: GroupId) -> Self {
-        Self {
-            group,
-            accounts: OrdMap::new(),
-            requests: Requests::default(),
-            fenced: OrdSet::new(),
-            version: None,
-        }
-    }
-
-    /// The version that the group is applied by.
-    pub fn version(&self) -> u32 {
-        self.version.unwrap_or(1)
-    }
-
-    /// An account of this group.
-    pub fn account(&self, id: AccountId) -> Option<&Arc<AccountState>> {
-        self.accounts.get(&id.as_u64()).filter(|a| a.account.is_some() && a.place.is_installed())
-    }
-
-    /// All accounts, ordered by number.
-    pub fn accounts(&self) -> impl Iterator<Item = &Arc<AccountState>> {
-        self.accounts.values()
-    }
-
-    /// Takes a record in: the only way in which this state changes.
-    pub fn absorb(&mut self, record: &Record) -> Result<(), BadRecord> {
-        let (epoch, key) =
-            Key::decode_at(&record.key).ok_or_else(|| BadRecord("an unknown key".to_owned()))?;
-        if key == Key::ApplyVersion(self.group.0) {
-            let version = record.value.as_ref().map(read::<ApplyVersion>).transpose()?;
-            self.version = version.map(|v| v.version);
-            return Ok(());
-        }
-        let number = match &key {
-            Key::Account(a)
-            | Key::User(a, _)
-            | Key::Group(a, _)
-            | Key::Role(a, _)
-            | Key::Policy(a, _)
-            | Key::PolicyVersion(a, ..)
-            | Key::Inline(a, ..)
-            | Key::Attachment(a, ..)
-            | Key::Member(a, ..)
-            | Key::AccessKey(a, _)
-            | Key::Resource(a, ..)
-            | Key::Imported(a, _)
-            | Key::Lift(a, _)
-            | Key::Void(a, _)
-            | Key::Home(a, _)
-            | Key::Fence(a, _)
-            | Key::Outbound(a) => *a,
-            _ => return Err(BadRecord("a key of the directory in a group of accounts".to_owned())),
-        };
-        let id = AccountId::from_u64(number).map_err(|e| BadRecord(e.to_string()))?;
-        let mut account = match self.accounts.get(&number) {
-            // What is left of an earlier stay.
-            Some(account) if account.place.epoch > epoch => return Ok(()),
-            Some(account) if account.place.epoch == epoch => AccountState::clone(account),
-            _ => {
-                AccountState { place: Place { epoch, ..Place::default() }, ..AccountState::new(id) }
-            }
-        };
-        account.absorb(&key, record.value.as_ref(), record.stamp.revision)?;
-        if account.place.fence.is_some() {
-            self.fenced.insert(number);
-        } else {
-            self.fenced.remove(&number);
-        }
-        if record.value.is_none() && account.is_empty() && account.place.fence.is_none() {
-            self.accounts.remove(&number);
-        } else {
-            self.accounts.insert(number, Arc::new(account));
-        }
-        Ok(())
-    }
-
-    /// Takes in a row that [`Applied::local`] gave before.
-    pub fn absorb_local(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), BadRecord> {
-        self.requests.absorb(key, value)
-    }
-
-    /// The rows that the group keeps for itself.
-    pub fn local_rows(&self) -> impl Iterator<Item = LocalRow> + '_ {
-        self.requests.rows()
-    }
 }

@@ -39,7 +39,6 @@ pub(crate) fn generations(group: GroupId, ended: &[u64]) -> (Vec<(Origin, u64)>,
 
 /// The state of a group of either kind.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "there are only as many as groups")]
 pub(crate) enum AnyState {
     Directory(DirectoryState),
     Accounts(GroupState),
