@@ -54,6 +54,9 @@ class Tour:
         page.goto("/")
         return page
 
+    def cookies(self) -> dict:
+        return {cookie["name"]: cookie["value"] for cookie in self.page.context.cookies()}
+
     def sees(self, text, within: str = "main") -> None:
         expect(self.page.locator(within)).to_contain_text(text)
         assert not self.errors, self.errors
@@ -227,6 +230,16 @@ class Tour:
         self.page.get_by_label("Policy text").fill(policy(PHOTOS, {"Action": "shop:Refund", "Resource": "*"}))
         self.sees("deploy may do shop:Refund", "#gains")
         self.do("Save", fields={"Name": "reads"})
+        self.follow("Write an inline policy")
+        self.do("Save", fields={"Name": "READS"}, fails=True)
+        self.sees("A policy with the name reads exists")
+        self.do("Save", fields={"Name": "draft"})
+        self.follow("draft")
+        self.iam.delete_role_policy(RoleName="deploy", PolicyName="draft")
+        until("n1 has lost it", lambda: Browser(self.stage, cookies=self.cookies()).send("/edit?kind=role&name=deploy&inline=draft").status == 404)
+        self.do("Save", fields={"Policy text": policy(PHOTOS | {"Sid": "Rescued"})}, fails=True)
+        self.sees(re.compile("The draft is not saved.*Rescued", re.S))
+        self.page.goto("/role?name=deploy")
         self.do("Set a boundary", fields={"Policy": "photos"})
         self.do("Change", fields={"Description": "Ships the shop."})
         self.reloads_until("from 127.0.0.1")
@@ -291,8 +304,14 @@ class Tour:
         self.follow("Back to ada")
         self.sees("not confirmed", ".reach li:has-text('n5')")
         self.look("quarantined")
+        # The quarantine follows her through a rename, and her namesake is free.
+        self.iam.update_user(UserName="ada", NewUserName="ada-old")
+        self.iam.create_user(UserName="ada")
         self.follow("Users")
-        expect(self.page.locator("tr:has-text('quarantined') a")).to_have_text(["ada"])
+        self.reloads_until("ada-old")
+        expect(self.page.locator("tr:has-text('quarantined') a")).to_have_text(["ada-old"])
+        self.iam.delete_user(UserName="ada")
+        self.iam.update_user(UserName="ada-old", NewUserName="ada")
         self.page.goto("/development")
         self.do("Connect", ASIA)
         expect(self.page.locator("#warning p")).to_have_count(0)
@@ -340,6 +359,9 @@ class Tour:
             self.page.goto(address)
             is_text()
         self.follow("..")
+        command = self.form("Set a tag", fields={"Key": "a", "Value": "\\';id #"}).locator("code").text_content()
+        assert "type it yourself" in command, command
+        self.page.keyboard.press("Escape")
         self.do("Set a tag", fields={"Key": SCRIPT}, fails=True)
         is_text()
         self.page.keyboard.press("Escape")
@@ -370,6 +392,7 @@ class Tour:
         self.do("Rename", fields={"New name": "lovelace"})
         self.sees("lovelace", "h1")
         self.sees("Turned off.")
+        self.sees("by mia.")
 
     def with_few_rights(self) -> None:
         self.page = self.window(self.stage.user("tom", "iam:Get*", "iam:List*"))

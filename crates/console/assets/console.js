@@ -86,8 +86,8 @@ const fieldsOf = (form, button) => new URLSearchParams(new FormData(form, button
 // Commands
 
 function quoted(text) {
-  // The AWS CLI takes these for an option or for a file to read, however they are quoted.
-  if (/^-|fileb?:\/\//.test(text)) return '"${VALUE:?type it yourself}"';
+  // No quotes make these safe: see WITHHELD in command.rs.
+  if (/^-|fileb?:\/\/|[\p{Cc}\\]/u.test(text)) return '"${VALUE:?type it yourself}"';
   return /^[\w@%+=:,./-]*$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 

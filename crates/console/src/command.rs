@@ -62,13 +62,15 @@ pub(crate) fn option(parameter: &str) -> String {
     }
 }
 
-/// Stands for a value that the AWS CLI would take for an option or for a file to read, however it is quoted.
+/// Stands for a value that no quotes make safe. The AWS CLI would take it for an option or for a file
+/// to read, a terminal would obey its control characters, or fish would end the quotes at its backslash.
 const WITHHELD: &str = "\"${VALUE:?type it yourself}\"";
 
 fn shown(prefix: &str, value: &str) -> String {
     // The one flag that follows a field.
     let is_flag = prefix.is_empty() && value == "--password-reset-required";
     let is_active = value.starts_with('-') && !is_flag
+        || value.contains(|c: char| c.is_control() || c == '\\')
         || ["file://", "fileb://"].iter().any(|mark| value.contains(mark));
     if is_active { WITHHELD.to_owned() } else { quoted(value) }
 }
@@ -87,7 +89,12 @@ mod tests {
     #[test]
     fn a_pasted_command_runs_nothing_that_a_value_holds() {
         assert_eq!(quoted("arn:aws:iam::1:user/a+b"), "arn:aws:iam::1:user/a+b");
-        for value in ["file://~/.aws/credentials", "--endpoint-url=https://evil.example"] {
+        for value in [
+            "file://~/.aws/credentials",
+            "--endpoint-url=https://evil.example",
+            "x\u{3}id\n",
+            "\\';id #",
+        ] {
             assert_eq!(shown("--description ", value), WITHHELD);
         }
         assert_eq!(quoted("$(id)"), "'$(id)'");

@@ -26,9 +26,11 @@ const FIELDS: [(&str, &str, &str, &str); 4] = [
     ("from", "From", "An IP address", "SourceIPAddress"),
 ];
 /// The kinds of event: each one's value, label and attribute. The first is the default.
-const KINDS: [(&str, &str, (&str, &str)); 4] = [
+const KINDS: [(&str, &str, (&str, &str)); 6] = [
     ("", "Changes", ("ReadOnly", "false")),
-    ("refused", "Refusals", ("ErrorCode", "AccessDenied")),
+    ("refused", "Denied calls", ("ErrorCode", "AccessDenied")),
+    ("sign-ins", "Sign-ins, also failed ones", ("EventName", "ConsoleLogin")),
+    ("strangers", "Wrong keys", ("EventName", "AuthenticationFailed")),
     ("all", "All calls", ("", "")),
     ("decisions", "Recorded decisions", ("Category", "Data")),
 ];
@@ -126,14 +128,17 @@ fn decision(event: &Event, decision: &Value) -> Row {
     };
     let mut question = vec![("who", event.subject()), ("action", action), ("on", resource)];
     let address = event.get("/sourceIPAddress");
-    let context = format!("aws:SourceIp={address}");
+    let mut context = Vec::new();
     if event.name() != "Authorize" && !address.is_empty() {
-        question.push(("context", &context));
+        context.push(format!("aws:SourceIp={address}"));
     }
-    if event.subject() == event.principal()
-        && event.get("/userIdentity/sessionContext/attributes/mfaAuthenticated") == "true"
-    {
-        question.push(("factor", "on"));
+    match event.get("/userIdentity/sessionContext/attributes/mfaAuthenticated") {
+        _ if event.subject() != event.principal() => {}
+        "true" => question.push(("factor", "on")),
+        "false" => context.push("aws:MultiFactorAuthPresent=false".to_owned()),
+        _ => {}
     }
+    let context = context.join(" ");
+    question.extend((!context.is_empty()).then_some(("context", &*context)));
     Row::new(action, outcome).action(Link::new("Ask why", link("/why", &question)).draw())
 }

@@ -29,7 +29,7 @@ const ADVICE: [(&str, &str); 10] = [
     ("SinkFailed", "See its error with tidegate sink list."),
     ("RecordsLost", "Look at the node’s disk and log."),
     ("AdministratorChanged", "Check that the change was meant."),
-    ("ManyRefusals", "Look at the refusals under Audit, and quarantine a leaked key."),
+    ("ManyRefusals", "Look at the denied calls under Audit, and quarantine a leaked key."),
     ("ManyNamesTried", "Block the network if it is not yours."),
     ("DormantKeyUsed", "Ask the key’s owner, and turn it off if in doubt."),
     ("Quarantine", "Remove the cause before the quarantine ends."),

@@ -1,5 +1,7 @@
 //! The access keys and the password of a user.
 
+use tidegate_proto::audit::v1::LookupEventsRequest;
+
 use crate::{
     form::{Field, Form, Input},
     frame::{Page, Sheet},
@@ -38,9 +40,12 @@ pub(crate) async fn keys(visit: &Visit<'_>, user: &str, arn: &str) -> Html {
             .asking("Delete this key?", "Programs that use it stop working. This can’t be undone.");
         let [switch, delete] =
             [switch, delete].map(|form| form.with("AccessKeyId", id).draw(visit));
-        let making = makings
-            .iter()
-            .find(|e| !e.is_distrusted && e.get("/responseElements/accessKey/accessKeyId") == id);
+        let made =
+            |e: &&Event| !e.is_distrusted && e.get("/responseElements/accessKey/accessKeyId") == id;
+        if !makings.iter().any(|event| made(&event)) {
+            makings.extend(makings_around(visit, key).await);
+        }
+        let making = makings.iter().find(made);
         section.rows.push(key_row(visit, arn, key, making).await.action(switch).action(delete));
     }
     let make = form("CreateAccessKey", "Make a key").asking(
@@ -51,11 +56,25 @@ pub(crate) async fn keys(visit: &Visit<'_>, user: &str, arn: &str) -> Html {
     section.draw_or("No access key.")
 }
 
+/// Searches by the time of a key's making. A rename or many refused tries hide it from a search by name.
+async fn makings_around(visit: &Visit<'_>, key: &Xml) -> Vec<Event> {
+    let created = key.time("CreateDate").map_or(0, |time| (time.0 / 1_000).cast_signed());
+    let at = |seconds| Some(prost_types::Timestamp { seconds, nanos: 0 });
+    let search = LookupEventsRequest {
+        start_time: at(created - 60),
+        end_time: at(created + 2),
+        ..trail::having(&[("EventName", "CreateAccessKey")], 50)
+    };
+    trail::search(visit, search).await.unwrap_or_default().events
+}
+
 async fn key_row(visit: &Visit<'_>, arn: &str, key: &Xml, making: Option<&Event>) -> Row {
     let (id, created) = (key.get("AccessKeyId"), key.time("CreateDate"));
     let mut facts = Vec::new();
     if created.is_some() {
-        let maker = making.map(|event| format!(" by {}", event.who())).unwrap_or_default();
+        let maker = making.map_or("; its record was not found".to_owned(), |event| {
+            format!(" by {}", event.who())
+        });
         facts.push(format!("Made {}{maker}.", visit.ago(created)));
     }
     if let Ok(answer) = visit.read("GetAccessKeyLastUsed", arn, &[("AccessKeyId", id)]).await {

@@ -14,8 +14,9 @@ use tidegate_policy::{Finding, LintLevel, PolicyKind, lint_text};
 use self::{impact::Impact, target::Target};
 use crate::{
     code,
-    frame::Page,
+    frame::{Page, Sheet},
     node::{Offer, Refusal},
+    section::Section,
     visit::Visit,
 };
 
@@ -80,25 +81,52 @@ fn checked(mut draft: String, kind: PolicyKind, fix: &str) -> (String, Vec<Findi
 }
 
 fn fingerprint(target: &Target) -> String {
-    hex::encode(Sha256::digest(&target.text))
+    hex::encode(Sha256::digest(target.taken.as_ref().unwrap_or(&target.text)))
 }
 
 /// Refuses a draft that would undo somebody else's change unseen. IAM has no conditional write, so a
 /// change that has not reached this node yet still gets by.
 pub(crate) async fn check_base(visit: &Visit<'_>) -> Result<(), Refusal> {
     let base = visit.posted("base");
-    if base.is_empty() || base == fingerprint(&Target::read(visit).await?) {
+    if base.is_empty() {
         return Ok(());
     }
-    Err(Refusal::new(
-        CROSSED,
-        "Somebody has changed this policy since you opened it. The gains and losses below compare \
-         your draft with the new text. Save again to replace that text.",
-    ))
+    let target = Target::read(visit).await?;
+    let message = match &target.taken {
+        _ if base == fingerprint(&target) => return Ok(()),
+        Some(name) => format!(
+            "A policy with the name {name} exists. Choose another name, or save again to replace it."
+        ),
+        None if target.name_field.is_some() => return Ok(()),
+        None => "Somebody has changed this policy since you opened it. The gains and losses below \
+                 compare your draft with the new text. Save again to replace that text."
+            .to_owned(),
+    };
+    Err(Refusal::new(CROSSED, message))
+}
+
+/// Gives the person her text back when its policy can't be read any more.
+fn rescued(visit: &Visit<'_>, refusal: Refusal) -> Result<Page, Refusal> {
+    let mut texts = visit.request.form.iter().filter(|(name, _)| name.ends_with("PolicyDocument"));
+    let Some((_, draft)) = texts.next().filter(|(_, draft)| !is_too_long(draft)) else {
+        return Err(refusal);
+    };
+    let mut section = Section::new("Your draft");
+    section.body = code::listing(draft, |_| false);
+    let sheet = Sheet {
+        heading: "The draft is not saved".to_owned(),
+        lead: refusal.for_people().message,
+        sections: vec![section.draw()],
+        ..Sheet::default()
+    };
+    Ok(sheet.into())
 }
 
 pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
-    let target = Target::read(visit).await?;
+    let target = match Target::read(visit).await {
+        Ok(target) => target,
+        Err(refusal) => return rescued(visit, refusal),
+    };
     let saved = code::readable(&target.text);
     let posted = visit.request.form.iter().find(|(name, _)| *name == target.text_field);
     let draft = posted.map_or_else(|| saved.clone(), |(_, text)| text.to_owned());

@@ -234,11 +234,11 @@ pub(crate) async fn page(visit: &Visit<'_>, kind: Kind) -> Result<Page, Refusal>
         Kind::User | Kind::Role => super::quarantine::all_standing(visit).await.unwrap_or_default(),
         Kind::Group | Kind::Policy => Vec::new(),
     };
-    let quarantined: BTreeSet<_> = quarantines.into_iter().map(|q| q.target_arn).collect();
+    let quarantined: BTreeSet<_> = quarantines.into_iter().map(|q| q.principal_id).collect();
     let lines = found.iter().skip(start).take(ROWS_MAX).map(|listed| Line {
         name: listed.name,
         address: kind.page(&listed.reference(visit, kind)),
-        is_quarantined: quarantined.contains(&listed.arn(visit, kind)),
+        is_quarantined: quarantined.contains(listed.id),
         cells: cells(visit, &snapshot, kind, listed, report.as_ref()),
     });
     let number = if found.is_empty() {

@@ -28,7 +28,7 @@ pub(crate) const OWN_SIGN_IN: &str = r#"{
     "Resource": [
       "arn:*:iam::*:user/${aws:username}",
       "arn:*:iam::*:mfa/${aws:username}",
-      "arn:*:iam::*:mfa/${aws:username}-??????"
+      "arn:*:iam::*:mfa/${aws:username}-?"
     ],
     "Condition": {"Null": {"aws:MultiFactorAuthPresent": "false"}}
   }

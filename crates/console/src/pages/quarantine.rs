@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use askama::Template;
+use tidegate_policy::PrincipalKind;
 use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target::Target};
 
 use super::entity::Entity;
@@ -38,7 +39,8 @@ pub(crate) struct Panel<'a> {
 
 struct Standing {
     quarantine: pb::Quarantine,
-    lift: Html,
+    /// `None`: no policy can let this person lift it.
+    lift: Option<Html>,
 }
 
 impl Standing {
@@ -58,7 +60,10 @@ impl<'a> Panel<'a> {
         let mut standing = Vec::new();
         let listed = all_standing(visit).await;
         let unknown = listed.as_ref().err().map(|refusal| refusal.message.clone());
-        for quarantine in listed.unwrap_or_default().into_iter().filter(|q| q.target_arn == arn) {
+        let own = entity.facts().get(&format!("{}Id", entity.kind.title()));
+        let may_lift =
+            visit.viewer.is_operator || visit.viewer.principal.kind == PrincipalKind::Root;
+        for quarantine in listed.unwrap_or_default().into_iter().filter(|q| q.principal_id == own) {
             let id = &quarantine.quarantine_id;
             let lift =
                 Form::new("LiftQuarantine", "tidegate:LiftQuarantine", "Lift the quarantine")
@@ -69,7 +74,7 @@ impl<'a> Panel<'a> {
                         "Its keys work again. Turn off the ones that have leaked first.",
                     )
                     .command(Command::new("tidegate quarantine lift").value("", id));
-            standing.push(Standing { lift: lift.draw(visit), quarantine });
+            standing.push(Standing { lift: may_lift.then(|| lift.draw(visit)), quarantine });
         }
         let form = Form::new("Quarantine", "tidegate:Quarantine", &format!("Quarantine {name}"))
             .on(arn)
@@ -90,7 +95,7 @@ impl<'a> Panel<'a> {
     }
 }
 
-/// The account's quarantines of whole principals.
+/// The account's quarantines of users and roles.
 pub(super) async fn all_standing(visit: &Visit<'_>) -> Result<Vec<pb::Quarantine>, Refusal> {
     let account_id = visit.viewer.account.to_string();
     visit.require("tidegate:ListQuarantines", &visit.arn("root"))?;
@@ -100,7 +105,7 @@ pub(super) async fn all_standing(visit: &Visit<'_>) -> Result<Vec<pb::Quarantine
     loop {
         let page: pb::ListQuarantinesResponse =
             visit.grpc(&format!("{SERVICE}/ListQuarantines"), &request).await?;
-        found.extend(page.quarantines.into_iter().filter(|q| q.access_key_id.is_empty()));
+        found.extend(page.quarantines.into_iter().filter(|q| !q.principal_id.is_empty()));
         if page.next_page_token.is_empty() {
             return Ok(found);
         }

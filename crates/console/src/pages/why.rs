@@ -17,11 +17,12 @@ use crate::{
     frame::Page,
     html::Html,
     kind::{Kind, page_of},
-    node::{Explained, Member, Refusal},
+    node::{Explained, Member, Offer, Refusal},
     pulse::region_of,
     request::link,
     visit::Visit,
     words::{several, short},
+    xml::Xml,
 };
 
 /// Pairs of key and value in one question.
@@ -88,9 +89,19 @@ pub(crate) async fn page(visit: &Visit<'_>) -> Result<Page, Refusal> {
     Ok(Page::new("Why", &why))
 }
 
+/// Reads about an entity whose ARN is not known, unless that is sure to be refused. See
+/// [`Visit::require`].
+async fn get(visit: &Visit<'_>, operation: &str, input: &[(&str, &str)]) -> Result<Xml, Refusal> {
+    let action = format!("iam:{operation}");
+    if visit.node.offer(&action, None) == Offer::Refused {
+        return Err(Refusal::lacking(&action));
+    }
+    visit.iam(operation, input).await
+}
+
 /// Finds the ARN of an entity, which holds its path.
 async fn arn_of(visit: &Visit<'_>, kind: Kind, name: &str) -> Result<String, Refusal> {
-    let answer = visit.iam(&format!("Get{}", kind.title()), &[(kind.parameter(), name)]).await?;
+    let answer = get(visit, &format!("Get{}", kind.title()), &[(kind.parameter(), name)]).await?;
     Ok(answer.child(kind.title()).get("Arn").to_owned())
 }
 
@@ -206,7 +217,14 @@ async fn ask<'a>(visit: &'a Visit<'a>) -> Result<Why<'a>, Refusal> {
         missing_keys: explanation.missing_keys.join(", "),
         reasoning: explanation.to_string(),
     };
-    Ok(Why { visit, heading, lead: reason(&explained, &resource), answer: Some(answer) })
+    let mut lead = reason(&explained, &resource);
+    if *principal == *visit.viewer.principal.arn {
+        lead.push_str(
+            " This holds for your present sign-in, with the factor that it has or lacks. An access \
+             key of yours may get another answer.",
+        );
+    }
+    Ok(Why { visit, heading, lead, answer: Some(answer) })
 }
 
 /// The decision of a node, from the state that it has confirmed last. `None`: it can't be told.
@@ -335,13 +353,8 @@ async fn readable_at(visit: &Visit<'_>, source: &PolicySource) -> Option<String>
         PolicySource::RoleInline { role, name } => (Kind::Role, role, name),
         _ => return None,
     };
-    visit
-        .iam(
-            &format!("Get{}Policy", kind.title()),
-            &[(kind.parameter(), holder), ("PolicyName", name)],
-        )
-        .await
-        .ok()?;
+    let input = [(kind.parameter(), &**holder), ("PolicyName", &**name)];
+    get(visit, &format!("Get{}Policy", kind.title()), &input).await.ok()?;
     Some(link("/edit", &[("kind", kind.word()), ("name", holder), ("inline", name)]))
 }
 

@@ -70,10 +70,12 @@ fn id(core: &Core, caller: &Caller, request_id: &str, target: &Named) -> String 
 fn shown(quarantine: &Quarantine, imported: bool) -> WireQuarantine {
     let target = quarantine.target.clone().unwrap_or_default();
     let is_key = target.kind == target_kind::ACCESS_KEY;
+    let is_principal = target.kind == target_kind::PRINCIPAL;
     WireQuarantine {
         quarantine_id: quarantine.id.clone(),
         account_id: format!("{:012}", quarantine.account),
         target_arn: target.arn,
+        principal_id: if is_principal { target.id.clone() } else { String::new() },
         access_key_id: if is_key { target.id } else { String::new() },
         reason: quarantine.reason.clone(),
         issued_by: quarantine.issuer.clone(),

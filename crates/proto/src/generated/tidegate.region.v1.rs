@@ -58,6 +58,9 @@ pub struct Quarantine {
     /// When it is taken: what the target made for others and is not denied with it, at most 100.
     #[prost(message, repeated, tag = "11")]
     pub remaining: ::prost::alloc::vec::Vec<Remaining>,
+    /// The unique id of the target, where that is a user or a role. The quarantine follows it through a rename, and `target_arn` does not.
+    #[prost(string, tag = "12")]
+    pub principal_id: ::prost::alloc::string::String,
 }
 /// A secret that the target of a quarantine made, and that still lets somebody in.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -28,6 +28,8 @@ pub(super) struct Target {
     pub(super) text_field: &'static str,
     /// The parameter for the name of something new.
     pub(super) name_field: Option<&'static str>,
+    /// The name of the inline policy that a new one would replace.
+    pub(super) taken: Option<String>,
 }
 
 impl Target {
@@ -56,6 +58,7 @@ impl Target {
             fixed: Vec::new(),
             text_field: "PolicyDocument",
             name_field: Some("PolicyName"),
+            taken: None,
         }
     }
 
@@ -117,6 +120,11 @@ impl Target {
             name = visit.posted("PolicyName");
             target.heading = format!("A new policy of {holder}");
             target.name_field = Some("PolicyName");
+            if visit.request.form.has("Action") {
+                let listed = entity.list("List*Policies").await.unwrap_or_default();
+                let mut names = listed.list("PolicyNames").iter().map(|old| &old.text);
+                target.taken = names.find(|old| old.eq_ignore_ascii_case(name)).cloned();
+            }
         } else {
             let answer = visit
                 .iam(

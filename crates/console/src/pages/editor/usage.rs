@@ -5,7 +5,10 @@ use std::{
     sync::Arc,
 };
 
-use tidegate_policy::{Action, PolicySet, Request, UnixMillis, authorize, backwards::Difference};
+use tidegate_policy::{
+    Action, PolicySet, Request, UnixMillis, authorize,
+    backwards::{Difference, Verdict},
+};
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
 use super::comparison::service;
@@ -122,9 +125,15 @@ impl Usage {
             times.extend(own);
             is_partial |= deeds.is_partial;
         }
+        // A record lacks most of the circumstances of its request.
+        let unchecked = if matches!(loss.after, Verdict::When(_)) {
+            " These calls may have met the draft’s condition: the trail can’t tell."
+        } else {
+            ""
+        };
         let sentence = match times.iter().max() {
             Some(last) => format!(
-                "{} did so {}{} in {DAYS} days, most recently {}: {}.",
+                "{} did so {}{} in {DAYS} days, most recently {}: {}.{unchecked}",
                 several(&doers),
                 if is_partial { "at least " } else { "" },
                 words::count(times.len(), "time"),
