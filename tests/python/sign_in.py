@@ -383,6 +383,73 @@ def an_old_session_makes_no_credential_for_its_user(stage):
 
 
 @test
+def a_quarantine_names_what_its_target_has_added_in_anothers_name(stage):
+    key = stage.iam.create_access_key(UserName=stage.user("zoe", "iam:UpdateLoginProfile"))["AccessKey"]
+    stage.user("zeno", "iam:*")
+    stage.cluster.client("iam", "n1", "/strong", keys=(key["AccessKeyId"], key["SecretAccessKey"])).update_login_profile(UserName="zeno", Password=NEW)
+    thief = Browser(stage).entered("zeno", NEW)
+    for _ in range(2):
+        page = thief.send("/me/app")
+        assert thief.send("/me/app", page.hidden | {"code": totp(page.codes[0], stage.now())}).to == "/"
+    assert thief.send("/me/password", {"old": NEW, "new": NEW * 2, "again": NEW * 2}).status == 303
+    left = stage.json("quarantine", "add", key["AccessKeyId"], "--reason", "test")["accepted"]["remaining"]
+    devices = {f"MFA device arn:aws:iam::{ACCOUNT}:mfa/{name}" for name in ("zeno", "zeno-2")}
+    assert {one["what"] for one in left} == {"password of zeno"} | devices, left
+
+
+@test
+def recovery_codes_go_with_any_factor_and_with_the_password(stage):
+    def remove(name):
+        stage.iam.deactivate_mfa_device(UserName=name, SerialNumber=f"arn:aws:iam::{ACCOUNT}:mfa/{name}-2")
+
+    def anew(name):
+        stage.iam.delete_login_profile(UserName=name)
+        stage.iam.create_login_profile(UserName=name, Password=PASSWORD)
+
+    for name, clean in (("zita", remove), ("zora", anew)):
+        thief, _ = with_app(stage, name)
+        page = thief.send("/me/app")
+        thief.send("/me/app", page.hidden | {"code": totp(page.codes[0], stage.now())})
+        first, second, *_ = thief.send("/me/recovery-codes", {}).codes
+        assert Browser(stage).gets_in(name, code=first)
+        clean(name)
+        assert not Browser(stage).gets_in(name, code=second)
+
+
+@test
+def the_operator_deletes_a_root_password_as_at_aws(stage):
+    saved, email = stage.folder / "mall.toml", "owner@mall.example"
+    account = stage.json("account", "create", "mall", email, "--save-profile", saved)["account"]["id"]
+    (stage.folder / "password").write_text(PASSWORD + "\n")
+    stage.advance(1)
+    stage.json("sign-in", "root-password", stage.folder / "password", env={"TIDEGATE_PROFILE": str(saved)})
+    own = type(stage.cluster)(saved).client("iam", path="/strong")
+    own.create_account_alias(AccountAlias="mall")
+    own.create_user(UserName="clerk")
+    own.create_login_profile(UserName="clerk", Password=PASSWORD)
+    until("the alias works", lambda: Browser(stage).gets_in("clerk", account="mall"))
+    # A role has no user name either, and is not the root user.
+    role = own.create_role(RoleName="all", AssumeRolePolicyDocument=policy({"Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}}))["Role"]["Arn"]
+    own.attach_role_policy(RoleName="all", PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess")
+    key = stage.iam.create_access_key(UserName=stage.user("olga", "sts:*"))["AccessKey"]
+    sts = stage.cluster.client("sts", "n1", "/strong", keys=(key["AccessKeyId"], key["SecretAccessKey"]))
+    administrator = as_session(stage, sts.assume_role(RoleArn=role, RoleSessionName="try"), "iam")
+    for call in (administrator.get_login_profile, administrator.delete_login_profile):
+        refused("ValidationError", 400, call)
+    browser = Browser(stage).entered(email)
+    stage.iam.enable_organizations_root_credentials_management()
+    stage.iam.enable_organizations_root_sessions()
+    task = {"arn": "arn:aws:iam::aws:policy/root-task/IAMDeleteRootUserCredentials"}
+    root = as_session(stage, sts.assume_root(TargetPrincipal=account, TaskPolicyArn=task), "iam")
+    assert root.get_login_profile()["LoginProfile"]["UserName"] == "mall"
+    root.delete_login_profile()
+    for call in (root.get_login_profile, root.delete_login_profile):
+        refused("NoSuchEntity", 404, call)
+    until("root's browser is out", lambda: not browser.is_in())
+    assert not Browser(stage).gets_in(email)
+
+
+@test
 def a_link_changes_no_field_of_a_form(stage):
     browser = Browser(stage).entered(stage.user("tom", "signin:*", "iam:*"))
     path = Cli(browser).path(answer="yes")

@@ -375,6 +375,7 @@ impl GroupState {
             changes: Changes::default(),
         };
         let access_key = envelope.caller.as_ref().map_or("", |c| &c.access_key);
+        step.prepare_sign_in(command);
         let reply = step.run(command, access_key)?;
         step.follow_in_sign_in(command, access_key);
         let place = step.account.place();

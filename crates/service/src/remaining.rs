@@ -158,7 +158,7 @@ fn in_account<'a>(
         .chain(of_sign_in(quarantine, caller, state))
 }
 
-/// The same for passkeys and the root user's password.
+/// The same for second factors and the root user's password.
 fn of_sign_in(
     quarantine: &Quarantine,
     caller: &Caller,
@@ -178,13 +178,17 @@ fn of_sign_in(
                 "tidegate sign-in root-password -".to_owned(),
             );
         }
-        for passkey in state.passkeys(user).iter().filter(|passkey| is_made(&passkey.makers)) {
-            let serial = state.passkey_arn(user, passkey);
+        let passkeys = state.passkeys(user).iter().filter(|passkey| is_made(&passkey.makers));
+        let devices = state.mfa_devices_of(user).filter(|(device, _)| is_made(&device.makers));
+        let factors = passkeys
+            .map(|passkey| ("passkey", state.passkey_arn(user, passkey)))
+            .chain(devices.map(|(device, _)| ("MFA device", state.mfa_serial(device))));
+        for (kind, serial) in factors {
             let owner =
                 if user.is_empty() { String::new() } else { format!(" --user-name {user}") };
             add(
                 "iam:ListMFADevices",
-                format!("passkey {serial}"),
+                format!("{kind} {serial}"),
                 format!("aws iam deactivate-mfa-device{owner} --serial-number {serial}"),
             );
         }

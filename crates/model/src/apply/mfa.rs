@@ -10,6 +10,7 @@ use crate::{
     },
     rejection::{Rejection, RejectionKind},
     resource::{Body, LoginProfile, Resource},
+    version::SIGN_IN,
 };
 use tidegate_policy::PrincipalKind;
 
@@ -122,7 +123,7 @@ impl Step<'_> {
 
     pub(super) fn enable_mfa_device(&mut self, c: &EnableMfaDevice) -> Answer {
         let user = self.holder(&c.user)?;
-        let (resource, mut device) = self.mfa_device(&c.name, &c.id)?;
+        let (mut resource, mut device) = self.mfa_device(&c.name, &c.id)?;
         if device.user.is_some() {
             let message = "MFA Device is already in use.";
             return Err(Rejection::new(RejectionKind::EntityAlreadyExists, message));
@@ -137,6 +138,9 @@ impl Step<'_> {
         device.user = Some(user);
         device.enabled = self.time;
         device.last_step = c.step;
+        if self.version >= SIGN_IN {
+            resource.makers.clone_from(&self.makers);
+        }
         self.put_device(resource, device);
         Ok(Reply::Done(true))
     }

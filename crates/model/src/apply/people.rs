@@ -17,6 +17,9 @@ use crate::{
     validate,
 };
 
+/// Entries that a password or factor inherits for its makers. The oldest stay.
+const INHERITED_MAX: usize = 32;
+
 /// Refuses a change of the root user's way in to all but its own keys and sign-ins. A session of
 /// `AssumeRoot` passes for the root user elsewhere.
 pub(super) fn check_root_itself(c: &ChangeSignIn, caller: &CallerRef) -> Result<(), Rejection> {
@@ -97,6 +100,42 @@ pub(super) fn forget_drawn(c: &mut ChangeSignIn) {
 }
 
 impl Step<'_> {
+    /// Adds the makers of a user's password and factors to those of this step. Any of them may be
+    /// the one who has signed in as her.
+    pub(super) fn inherit_makers(&mut self, user: &str) {
+        let account = self.account;
+        let login = account.resource(ResourceKind::LoginProfile, user).map(|r| &r.value.makers);
+        let inherited = login
+            .into_iter()
+            .chain(account.person(user).map(|person| &person.password_makers))
+            .chain(account.passkeys(user).iter().map(|passkey| &passkey.makers))
+            .chain(account.mfa_devices_of(user).map(|(device, _)| &device.makers));
+        let mut all = Vec::new();
+        for maker in inherited.flatten() {
+            if all.len() < INHERITED_MAX && !all.contains(maker) {
+                all.push(maker.clone());
+            }
+        }
+        self.makers.retain(|maker| !all.contains(maker));
+        self.makers.splice(..0, all);
+    }
+
+    /// Inherits them for a command by which a person who has signed in gives herself a way in.
+    pub(super) fn prepare_sign_in(&mut self, command: &Command) {
+        let user = match command {
+            Command::ChangePassword(c) => &c.user,
+            Command::ChangeSignIn(c) => &c.user,
+            Command::EnableMfaDevice(c) => &c.user,
+            Command::ChangeResource(c) if c.kind == ResourceKind::LoginProfile as u32 => &c.name,
+            _ => return,
+        };
+        let session = session_in(&self.makers)
+            .and_then(|name| self.account.sign_in_session(&name, self.time));
+        if session.is_some_and(|session| self.account.entity_of(user) == Some(&session.entity)) {
+            self.inherit_makers(user);
+        }
+    }
+
     pub(super) fn change_sign_in(&mut self, c: &ChangeSignIn, access_key: &str) -> Answer {
         self.check_sign_in_version()?;
         let account = self.account;
@@ -192,6 +231,7 @@ impl Step<'_> {
                 name,
                 path: "/".to_owned(),
                 created: self.time,
+                makers: self.makers.clone(),
                 body,
                 ..Resource::default()
             },
@@ -279,9 +319,11 @@ impl Step<'_> {
                 match &c.change {
                     Some(Change::Update(Resource { body: Some(body), .. }))
                         if !body.has_new_secret() => {}
-                    Some(Change::Delete(_)) => {
-                        self.password_changed(&c.name, |_, person| person.devices.clear());
-                    }
+                    Some(Change::Delete(_)) => self.password_changed(&c.name, |_, person| {
+                        person.devices.clear();
+                        person.recovery_codes.clear();
+                        (person.root_password, person.password_makers) = (None, Vec::new());
+                    }),
                     // An administrator's reset unlocks her.
                     _ => self
                         .password_changed(&c.name, |_, person| person.lockout = Lockout::default()),
@@ -316,12 +358,11 @@ impl Step<'_> {
         person.devices.retain(|device| calling.is_some_and(|session| session.device == *device));
     }
 
-    /// The factor may have been a thief's. So all sign-ins of the user end, but for the calling one.
+    /// The factor may have been a thief's, and so may the recovery codes. They go, and all sign-ins
+    /// of the user end, but for the calling one.
     fn factor_removed(&mut self, user: &str, person: &mut Person, access_key: &str) {
         let account = self.account;
-        if account.factors(user) == 1 {
-            person.recovery_codes.clear();
-        }
+        person.recovery_codes.clear();
         person.pending.clear();
         self.end_sessions(|s| account.entity_of(user) == Some(&s.entity) && s.id != access_key);
     }

@@ -316,8 +316,11 @@ impl Step<'_> {
         let Some(old) = self.account.resource(kind, name) else {
             // AWS, "DeleteOpenIDConnectProvider": it is no error that a provider is gone.
             let is_gone = kind == ResourceKind::OidcProvider;
+            // The root user's password is no resource: `follow_in_sign_in` deletes it.
+            let is_roots =
+                kind == ResourceKind::LoginProfile && self.account.password(name).is_some();
             let missing = || missing(self.account, kind, name);
-            return if is_gone { Ok(Reply::Done(true)) } else { Err(missing()) };
+            return if is_gone || is_roots { Ok(Reply::Done(true)) } else { Err(missing()) };
         };
         if let Some(Body::InstanceProfile(profile)) = &old.value.body
             && !profile.role.is_empty()

@@ -197,19 +197,12 @@ impl Step<'_> {
     ) -> Result<(), Rejection> {
         person.pending.clear();
         person.devices.clear();
-        let Some(old) = self.account.resource(ResourceKind::LoginProfile, user) else {
+        self.makers = vec![c.entity.clone()];
+        self.inherit_makers(user);
+        if user.is_empty() {
             self.set_root_password(person, &c.new_password);
             return Ok(());
-        };
-        // The maker of the first password may have chosen this one, too.
-        self.makers = old
-            .value
-            .makers
-            .iter()
-            .filter(|m| **m != c.entity)
-            .chain([&c.entity])
-            .cloned()
-            .collect();
+        }
         let old_hash =
             self.account.password(user).map(|login| login.hash.clone()).unwrap_or_default();
         self.change_password(&ChangePassword {

@@ -117,10 +117,12 @@ pub(super) async fn app(r: &Request<'_>) -> Outcome {
     let (state, kind) = (me.state(), ResourceKind::MfaDevice);
     let owner = if me.user.is_empty() { "root" } else { &me.user };
     // Policies in the wild allow the device that has the user's name.
-    let name = match state.resource(kind, owner) {
-        None => owner.to_owned(),
-        Some(_) => format!("{owner}-{:.6}", r.draw()),
-    };
+    // The others have one more character, so a policy can allow them and still bound their number.
+    let others = ('2'..='9').chain('a'..='z').map(|suffix| format!("{owner}-{suffix}"));
+    let mut names = [owner.to_owned()].into_iter().chain(others);
+    let name = names.find(|name| state.resource(kind, name).is_none()).ok_or_else(|| {
+        denied("You have too many old MFA devices. Ask an administrator to delete some.")
+    })?;
     let purpose = format!("new seed of {}", me.caller.reference.access_key);
     let shown =
         r.open(&purpose, r.field("seed")).and_then(|text| Seed::from_base32(&Secret::new(text)));
@@ -215,7 +217,8 @@ pub(super) async fn remove(r: &Request<'_>) -> Outcome {
     let text = if state.factors(&me.user) == 1 {
         "It is your last second factor. Your password alone will then sign you in."
     } else {
-        "It will not sign you in any more. If it was stolen, end your other sessions too."
+        "It will not sign you in any more. Your other sessions end, and your recovery codes stop \
+         working: make new ones."
     };
     page(&Confirm {
         heading: &format!("Remove “{label}”?"),

@@ -1,7 +1,7 @@
-//! Checks the passwords of strangers, two at a time. The source with the fewest failed tries is next.
+//! Checks the passwords of strangers, a few at a time. The source with the fewest failed tries is next.
 //!
-//! A try without a hash to check waits in the same queue and holds its turn as long, so the time of an
-//! answer tells nothing about a name.
+//! A try without a hash to check waits in the same queue. Every try holds its turn for whole steps, so
+//! neither the time of an answer nor the speed of the queue tells anything about a name.
 
 use std::{
     collections::BTreeMap,
@@ -15,14 +15,14 @@ use tidegate_authn::{Secret, verify_password};
 use tidegate_service::ServiceError;
 use tokio::{sync::oneshot, time::Instant};
 
-use super::{busy, passwords::blocking};
+use super::{busy, internal, passwords::blocking};
 use crate::{
     core::Core,
     shares::{Share, Shares},
 };
 
-/// Passwords of strangers that a node hashes at once.
-const CHECKS_MAX: usize = 2;
+/// Turns at once. With [`STEP`] a node checks 40 tries a second, and three voters check 120.
+const CHECKS_MAX: usize = 4;
 /// Tries that wait. Past it the last in the queue is refused.
 const QUEUED_MAX: usize = 64;
 /// Sources whose tries are counted.
@@ -31,6 +31,9 @@ const SOURCES_MAX: usize = 65_536;
 const WAIT: Duration = Duration::from_secs(2);
 /// The time of a check is rounded up to these steps: a real hash varies more than the wait in its place.
 const STEP: Duration = Duration::from_millis(100);
+/// So many sign-ins of one account don't count against their sources. Without a bound a loop with one
+/// right password would stay first in the queue.
+const FORGIVEN_MAX: u32 = 256;
 /// The counts of all sources are halved this often.
 const HALF_LIFE: Duration = Duration::from_mins(5);
 
@@ -40,6 +43,8 @@ pub(super) enum Source {
     Network(IpAddr),
     /// The known devices of the user with this account and id.
     Devices(u64, String),
+    /// Counts the sign-ins of an account that were forgiven.
+    Forgiven(u64),
 }
 
 impl Source {
@@ -74,12 +79,12 @@ struct State {
     tries: BTreeMap<Source, u32>,
     halved: Duration,
     /// The time that the last hash took.
-    last: Option<Duration>,
+    last: Duration,
 }
 
 /// Goes to the next in the queue when it is dropped.
 #[derive(Debug)]
-struct Turn(Arc<Mutex<State>>);
+pub(super) struct Turn(Arc<Mutex<State>>);
 
 impl Drop for Turn {
     fn drop(&mut self) {
@@ -133,50 +138,62 @@ impl Queue {
         turn
     }
 
-    /// Gives true if the password has this hash, and the rounded end of the check.
-    /// The try counts against its source until it is forgiven.
-    pub(super) async fn check(
-        &self,
-        core: &Core,
-        source: &Source,
-        password: &str,
-        hash: Option<String>,
-    ) -> Result<(bool, Instant), ServiceError> {
-        let turn = self.turn(source, core.platform.monotonic()).await.ok_or_else(busy)?;
-        let start = Instant::now();
-        let is_right = self.hash(core, turn, password, hash).await?;
-        let steps = u32::try_from(start.elapsed().as_millis() / STEP.as_millis()).unwrap_or(0);
-        Ok((is_right, start + STEP * (steps + 1)))
+    /// Waits for a turn. The try counts against its source until it is forgiven.
+    pub(super) async fn wait(&self, core: &Core, source: &Source) -> Result<Turn, ServiceError> {
+        self.turn(source, core.platform.monotonic()).await.ok_or_else(busy)
     }
 
-    async fn hash(
-        &self,
-        core: &Core,
-        turn: Turn,
-        password: &str,
-        hash: Option<String>,
-    ) -> Result<bool, ServiceError> {
-        let Some(hash) = hash else {
-            let last = self.state.lock().last;
-            tokio::time::sleep(last.unwrap_or(Duration::from_millis(30))).await;
-            return Ok(false);
-        };
-        let (password, platform) = (Secret::new(password.to_owned()), Arc::clone(&core.platform));
-        blocking(core, move || {
-            let start = platform.monotonic();
-            let is_right = verify_password(&password, &hash).is_ok();
-            turn.0.lock().last = Some(platform.monotonic().saturating_sub(start));
-            drop(turn);
-            is_right
-        })
-        .await
-    }
-
-    /// Takes back one try of a source: it has led to a session, or was never checked.
-    pub(super) fn forgive(&self, source: &Source) {
+    /// Takes back one try of a source.
+    fn forgive(&self, source: &Source) {
         if let Some(tries) = self.state.lock().tries.get_mut(source) {
             *tries = tries.saturating_sub(1);
         }
+    }
+
+    /// Takes back a try that has led to a session, unless the account has had too many.
+    pub(super) fn welcome(&self, source: &Source, account: u64) {
+        let mut state = self.state.lock();
+        let forgiven = state.tries.entry(Source::Forgiven(account)).or_default();
+        if *forgiven < FORGIVEN_MAX {
+            *forgiven += 1;
+            drop(state);
+            self.forgive(source);
+        }
+    }
+}
+
+impl Turn {
+    /// Gives true if the password has this hash, and the rounded end of the check.
+    /// A client that hangs up does not end the turn early.
+    pub(super) async fn check(
+        self,
+        core: &Core,
+        password: &str,
+        hash: Option<String>,
+    ) -> Result<(bool, Instant), ServiceError> {
+        let (start, (sender, verdict)) = (Instant::now(), oneshot::channel());
+        let work = hash.map(|hash| {
+            let password = Secret::new(password.to_owned());
+            move || verify_password(&password, &hash).is_ok()
+        });
+        let has_threads = core.platform.tls();
+        tokio::spawn(async move {
+            let is_right = if let Some(work) = work {
+                let is_right = blocking(has_threads, work).await;
+                self.0.lock().last = start.elapsed();
+                is_right
+            } else {
+                let last = self.0.lock().last;
+                tokio::time::sleep(last).await;
+                Ok(false)
+            };
+            let steps = u32::try_from(start.elapsed().as_millis() / STEP.as_millis()).unwrap_or(0);
+            let end = start + STEP * (steps + 1);
+            drop(sender.send(is_right.map(|is_right| (is_right, end))));
+            tokio::time::sleep_until(end).await;
+            drop(self);
+        });
+        verdict.await.map_err(internal)?
     }
 }
 
@@ -193,6 +210,16 @@ mod tests {
         let _held = join_all((0..CHECKS_MAX).map(|_| queue.turn(&bad, now))).await;
         assert!(queue.turn(&good, now).await.is_none());
         assert_eq!(queue.state.lock().tries[&good], 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_loop_with_a_right_password_falls_behind() {
+        let (queue, source) = (Queue::default(), Source::of([127, 0, 0, 2].into()));
+        for _ in 0..FORGIVEN_MAX + 5 {
+            drop(queue.turn(&source, Duration::ZERO).await);
+            queue.welcome(&source, 1);
+        }
+        assert_eq!(queue.state.lock().tries[&source], 5);
     }
 
     #[tokio::test(start_paused = true)]

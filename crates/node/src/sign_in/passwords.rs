@@ -9,14 +9,10 @@ use crate::{core::Core, operations::draw};
 
 /// Runs slow work on a thread of its own. The simulator, which has no TLS, has no threads either.
 pub(super) async fn blocking<T: Send + 'static>(
-    core: &Core,
+    has_threads: bool,
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, ServiceError> {
-    if core.platform.tls() {
-        tokio::task::spawn_blocking(work).await.map_err(internal)
-    } else {
-        Ok(work())
-    }
+    if has_threads { tokio::task::spawn_blocking(work).await.map_err(internal) } else { Ok(work()) }
 }
 
 async fn in_turn<T: Send + 'static>(
@@ -27,7 +23,7 @@ async fn in_turn<T: Send + 'static>(
 ) -> Result<T, ServiceError> {
     let password = Secret::new(password.to_owned());
     let turn = core.heavy.hashes.of(account.id().as_u64()).await;
-    blocking(core, move || {
+    blocking(core.platform.tls(), move || {
         let _turn = turn;
         work(&password)
     })

@@ -228,7 +228,7 @@ impl Candidate {
         let Some(token) = r.commit(account, SignInStep::Attempt(attempt)).await? else {
             return Ok(None);
         };
-        core.heavy.sign_ins.forgive(&self.source(r));
+        core.heavy.sign_ins.welcome(&self.source(r), account.as_u64());
         r.set_cookie(Cookie::DEVICE, &self.device);
         r.set_cookie(Cookie::ACCOUNT, account.as_str());
         beginning.welcome(r, token).await.map(Some)
@@ -293,11 +293,15 @@ pub(super) async fn password(r: &Request<'_>) -> Outcome {
         );
     }
     let (account, found) = named(r).await?;
+    let source = found.as_ref().map_or(Source::of(r.address), |who| who.source(r));
+    let turn = r.core.heavy.sign_ins.wait(r.core, &source).await?;
+    // The tries before this one in the queue may have locked the name.
+    let found = found.and_then(|who| {
+        Candidate::find(r, r.core.views.load().account(who.state.id()).ok()?, &who.entity)
+    });
     let open = found.as_ref().filter(|who| who.may_try(r));
     let stored = open.and_then(|who| who.state.password(&who.user)).map(|login| login.hash.clone());
-    let source = found.as_ref().map_or(Source::of(r.address), |who| who.source(r));
-    let (is_right, checked) =
-        r.core.heavy.sign_ins.check(r.core, &source, r.field("password"), stored.clone()).await?;
+    let (is_right, checked) = turn.check(r.core, r.field("password"), stored.clone()).await?;
     let (end, ticket, mut is_waiting) = (checked + FLOOR, r.draw(), false);
     if let Some((who, password)) = open.zip(stored) {
         let attempt = Attempt { password, ..who.attempt() };

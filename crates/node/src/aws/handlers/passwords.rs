@@ -200,6 +200,13 @@ pub(super) async fn create_login(call: &Call<'_>) -> Outcome {
 pub(super) async fn get_login(call: &Call<'_>) -> Outcome {
     let name = call.user_name();
     let (seen, account) = call.read(Subject::User(&name)).await?;
+    if name.is_empty() {
+        let own = account.account().map_or("", |account| &account.name);
+        let password = account.password("").ok_or_else(|| missing(LOGIN, own))?;
+        let body = Body::LoginProfile(password.clone());
+        let root = Resource { created: password.changed, ..resource(own, body) };
+        return call.seen(&seen, Fields::new().with("LoginProfile", login(&root)));
+    }
     account.user(&name).ok_or_else(|| no_such("user", &name))?;
     let found = account.resource(LOGIN, &name).ok_or_else(|| missing(LOGIN, &name))?;
     call.seen(&seen, Fields::new().with("LoginProfile", login(&found.value)))
