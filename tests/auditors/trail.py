@@ -12,6 +12,7 @@ import re
 import sqlite3
 import subprocess
 import sys
+import types
 
 import boto3
 from audit import PASSWORD, environment, prowler
@@ -20,6 +21,7 @@ from aws_clients import READS, Cluster
 from botocore.exceptions import BotoCoreError, ClientError
 from sigma.backends.sqlite import sqliteBackend
 from sigma.collection import SigmaCollection
+from sign_in_stage import Browser
 
 TOOLS = pathlib.Path(sys.argv[2]).absolute()
 PASSING = {
@@ -63,6 +65,7 @@ class Afternoon:
         self.ada = self.do(root.create_access_key, "root_account_usage", "iam_backdoor_users_keys", UserName="ada")["AccessKey"]
         self.work()
         self.intrude()
+        self.sign_in()
 
     def client(self, service: str, key: dict | None, **config):
         keys = key and (key["AccessKeyId"], key["SecretAccessKey"])
@@ -81,7 +84,7 @@ class Afternoon:
     def work(self) -> None:
         iam, do = self.client("iam", self.ada), self.do
         do(iam.create_group, GroupName="staff")
-        do(iam.create_access_key)
+        # Nobody makes a key for herself: some versions of the rule on backdoor keys find that too, at AWS as here.
         for name in (f"clerk{number}" for number in range(20)):
             do(iam.get_user, UserName=name)
             do(iam.create_user, UserName=name)
@@ -109,6 +112,17 @@ class Afternoon:
         reader = self.client("iam", do(sts.assume_role, RoleArn=self.role, RoleSessionName="look")["Credentials"])
         do(reader.get_user, "sts_assumerole_misuse", UserName="ada")
         do(reader.get_group, "sts_assumerole_misuse", GroupName="staff")
+
+    def sign_in(self) -> None:
+        """A wrong password, and a right one without a second factor."""
+        trail, seen = self.client("cloudtrail", self.ada), set()
+        console = types.SimpleNamespace(url=lambda node: self.cluster.endpoint(node)["console"])
+        wanted = [{"AttributeKey": "EventName", "AttributeValue": "ConsoleLogin"}]
+        for password, rule in (("wrong", "failed_authentication"), (PASSWORD, "success_without_mfa")):
+            Browser(console).sign_in("clerk5", password, account=self.account)
+            new = until("its record", lambda: {e["EventId"] for e in trail.lookup_events(LookupAttributes=wanted)["Events"]} - seen)
+            for events in (seen, self.all, self.planted[f"aws_cloudtrail_console_login_{rule}"]):
+                events |= new
 
 
 @contextlib.contextmanager
