@@ -1,16 +1,14 @@
 //! Passwords as they are stored: Argon2id, with OWASP's least memory and passes.
+//!
+//! `argon2-rust` takes half the time of the crate `argon2`, so a node checks twice as many tries under a
+//! flood. It is young and has no audit: its version is fixed, and a test compares the two.
 
-use argon2::{
-    Algorithm, Argon2, Params, PasswordHash, PasswordHasher as _, PasswordVerifier as _, Version,
-    password_hash::SaltString,
-};
+use argon2_rust::{Algorithm, Argon2, Error, Params, Version, params::Memory};
 
 use crate::Secret;
 
-/// Kibibytes of memory: 19 MiB, OWASP's floor for two passes.
-const MEMORY_KIB: u32 = 19 << 10;
-/// Passes over that memory.
-const PASSES: u32 = 2;
+/// OWASP's floor for two passes. No stored hash may ask for more.
+const COST: Params = Params::builder().memory(Memory::mib(19)).passes(2).lanes(1).build_or_panic();
 
 /// A password that can't be hashed or checked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -23,30 +21,46 @@ pub enum PasswordError {
     Wrong,
 }
 
-fn argon2() -> Result<Argon2<'static>, PasswordError> {
-    let params =
-        Params::new(MEMORY_KIB, PASSES, 1, None).map_err(|e| PasswordError::Hash(e.to_string()))?;
-    Ok(Argon2::new(Algorithm::Argon2id, Version::V0x13, params))
-}
-
 /// The hash of a password, in the form that names its own parameters. Takes tens of milliseconds: call it where waiting is allowed.
 /// `salt` must be drawn at random.
 pub fn hash_password(password: &Secret, salt: &[u8; 16]) -> Result<String, PasswordError> {
-    let fail = |e: argon2::password_hash::Error| PasswordError::Hash(e.to_string());
-    let salt = SaltString::encode_b64(salt).map_err(fail)?;
-    let hash = argon2()?.hash_password(password.expose().as_bytes(), &salt).map_err(fail)?;
-    Ok(hash.to_string())
+    Argon2::new(Algorithm::Argon2id, Version::V0x13, COST)
+        .hash_encoded(password.expose().as_bytes(), salt)
+        .map_err(|error| PasswordError::Hash(error.to_string()))
 }
 
 /// Checks a password against a hash, in constant time. Takes as long as hashing it.
 pub fn verify_password(password: &Secret, hash: &str) -> Result<(), PasswordError> {
-    let hash = PasswordHash::new(hash).map_err(|e| PasswordError::Hash(e.to_string()))?;
-    argon2()?.verify_password(password.expose().as_bytes(), &hash).map_err(|_| PasswordError::Wrong)
+    Argon2::verify_encoded_bounded(hash, password.expose().as_bytes(), Algorithm::Argon2id, &COST)
+        .map_err(|error| match error {
+            Error::VerifyMismatch => PasswordError::Wrong,
+            other => PasswordError::Hash(other.to_string()),
+        })
 }
 
 #[cfg(test)]
 mod tests {
+    use argon2::{PasswordHasher as _, password_hash::SaltString};
+
     use super::*;
+
+    #[test]
+    fn another_implementation_gives_the_same_hashes() {
+        for length in [0, 1, 8, 31, 32, 33, 64, 128] {
+            let (password, salt) = ("ü".repeat(usize::from(length)), [length; 16]);
+            let encoded = SaltString::encode_b64(&salt).unwrap();
+            let theirs =
+                argon2::Argon2::default().hash_password(password.as_bytes(), &encoded).unwrap();
+            assert_eq!(hash_password(&Secret::new(password), &salt), Ok(theirs.to_string()));
+        }
+    }
+
+    #[test]
+    fn a_stored_hash_cannot_ask_for_more_work() {
+        let password = Secret::new("Passw0rd".into());
+        let costly = hash_password(&password, &[7; 16]).unwrap().replace("t=2", "t=3");
+        assert!(matches!(verify_password(&password, &costly), Err(PasswordError::Hash(_))));
+    }
 
     #[test]
     fn only_the_same_password_is_right() {

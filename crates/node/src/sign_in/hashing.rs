@@ -21,8 +21,8 @@ use crate::{
     shares::{Share, Shares},
 };
 
-/// Turns at once. With [`STEP`] a node checks 40 tries a second, and three voters check 120.
-const CHECKS_MAX: usize = 4;
+/// Turns at once. With [`STEP`] a node checks 60 tries a second, and three voters check 180.
+const CHECKS_MAX: usize = 6;
 /// Tries that wait. Past it the last in the queue is refused.
 const QUEUED_MAX: usize = 64;
 /// Sources whose tries are counted.
