@@ -176,6 +176,17 @@ class Tour:
             self.confirm("End")
         stage.tidegate("sign-in", "sessions", "--at", "n1", code=1, **own)
 
+    def another_name(self) -> None:
+        """A node does not start under a name to which no browser offers the passkeys."""
+        last = self.page.url
+        self.page.goto("about:blank")
+        self.stage.stop()
+        words = ("node", "--config", self.stage.data / "n1.toml", "--set", "console.url=https://iam.example")
+        assert "people have passkeys for `localhost`" in self.stage.tidegate(*words, code=1).stderr
+        self.stage.start(log="error,openraft=off")
+        self.stage.wait_for_all()
+        self.page.goto(last)
+
     def removal(self) -> None:
         assert len(self.stage.iam.list_mfa_devices(UserName="ada")["MFADevices"]) == 2
         self.stage.advance(300)
@@ -292,7 +303,7 @@ def main() -> None:
         chromium = playwright.chromium.launch(executable_path=shutil.which("chromium"), args=["--no-sandbox"])
         tour = Tour(stage, chromium.new_page(viewport={"width": 1280, "height": 800}), stack)
         # The providers go by the real clock, which the last two steps leave.
-        for step in (tour.saml, tour.oidc, tour.newcomer, tour.factors, tour.command_lines, tour.removal):
+        for step in (tour.saml, tour.oidc, tour.newcomer, tour.factors, tour.command_lines, tour.another_name, tour.removal):
             step()
             print(f"{step.__name__}: ok", flush=True)
 
