@@ -177,6 +177,10 @@ class Tour:
     def why(self) -> None:
         self.ask("s3:GetObject", "photos/cat.jpg")
         self.sees("ada may do s3:GetObject", "h1")
+        self.ask("s3:GetObject", "photos")
+        self.sees("allows it on arn:aws:s3:::photos/some-file.")
+        self.ask("s3:ListBucket", "photos")
+        self.sees("allows it on arn:aws:s3:::photos.")
         self.ask("s3:GetObject", "payroll/2026.csv")
         self.sees("ada may not do s3:GetObject", "h1")
         self.sees("Statement Photos of “photos” would, but only for arn:aws:s3:::photos/*")

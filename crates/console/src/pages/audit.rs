@@ -103,7 +103,7 @@ fn facts(visit: &Visit<'_>, event: &Event) -> Html {
     }
     let texts = [
         ("Error", "/errorMessage"),
-        ("With the key", "/userIdentity/accessKeyId"),
+        ("Signed with the key", "/userIdentity/accessKeyId"),
         ("From", "/sourceIPAddress"),
         ("Program", "/userAgent"),
     ];

@@ -72,9 +72,13 @@ async fn key_row(visit: &Visit<'_>, arn: &str, key: &Xml, making: Option<&Event>
     let (id, created) = (key.get("AccessKeyId"), key.time("CreateDate"));
     let mut facts = Vec::new();
     if created.is_some() {
-        let maker = making.map_or("; its record was not found".to_owned(), |event| {
-            format!(" by {}", event.who())
-        });
+        let maker = match making {
+            Some(event) => format!(" by {}", event.who()),
+            None if visit.may("cloudtrail:LookupEvents", "*") => {
+                "; the trail does not show by whom".to_owned()
+            }
+            None => String::new(),
+        };
         facts.push(format!("Made {}{maker}.", visit.ago(created)));
     }
     if let Ok(answer) = visit.read("GetAccessKeyLastUsed", arn, &[("AccessKeyId", id)]).await {

@@ -59,7 +59,7 @@ pub(crate) async fn sessions(visit: &Visit<'_>, kind: Kind, name: &str, arn: &st
             .filter(|(_, value)| !value.is_empty());
         Form::new("RevokeSessions", if name.is_empty() { "" } else { "tidegate:RevokeSessions" }, label)
             .on(arn).with("user", user).with("role", role).with("session", id)
-            .asking(question, "Its credentials stop working, with every role that was assumed from them. A new sign-in is still possible.")
+            .asking(question, "Its credentials stop working, with every role that was assumed from them. Access keys and a new sign-in still work: a quarantine stops those too.")
             .command(parts.fold(Command::new("tidegate sign-in revoke"), |command, (prefix, value)| command.value(prefix, value)))
             .draw(visit)
     };

@@ -124,12 +124,18 @@ async fn principal(visit: &Visit<'_>) -> String {
     visit.arn(&format!("{}/{name}", kinds.first().map_or("", |kind| kind.word())))
 }
 
-/// Takes `photos/cat.jpg` for the ARN of that object.
+/// Takes `photos/cat.jpg` for the ARN of that object. A bare bucket stands for a file in it where the
+/// action works on files: the bucket's own ARN would give an answer and a remedy that mean nothing.
 fn resource(visit: &Visit<'_>) -> String {
     match visit.query("on") {
         "" | "*" => "*".to_owned(),
         name if !name.starts_with("arn:") && visit.query("action").starts_with("s3:") => {
-            format!("arn:{}:s3:::{}", visit.viewer.partition, name.trim_start_matches("s3://"))
+            let name = name.trim_start_matches("s3://");
+            let types = catalogue::action(visit.query("action")).map(|a| &*a.resource_types);
+            let has = |kind| types.unwrap_or_default().iter().any(|t| t.name == kind);
+            let lacks_file = !name.contains('/') && has("object") && !has("bucket");
+            let file = if lacks_file { "/some-file" } else { "" };
+            format!("arn:{}:s3:::{name}{file}", visit.viewer.partition)
         }
         arn => arn.to_owned(),
     }
