@@ -34,10 +34,11 @@ def secrets_in(value, name: str = ""):
     if isinstance(value, dict):
         for key, inner in value.items():
             yield from secrets_in(inner, botocore.xform_name(key))
-    elif SECRET.search(name) and isinstance(value, (str, bytes)):
+    # No secret is shorter than a code. A count of secrets is, and gRPC's JSON gives it as a text.
+    elif SECRET.search(name) and isinstance(value, (str, bytes)) and len(value) >= 6:
         text = value if isinstance(value, str) else value.decode("latin-1")
         # A code of six digits is in any long file by chance, so it counts only as a whole value.
-        yield f'"{text}"' if len(text) <= 6 else max(text.splitlines(), key=len)[-40:]
+        yield f'"{text}"' if len(text) == 6 else max(text.splitlines(), key=len)[-40:]
 
 
 class Walk:

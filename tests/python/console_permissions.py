@@ -192,15 +192,15 @@ def over_tls(stage: People) -> None:
     trust = ssl.create_default_context(cafile=stage.cluster.profile["ca"])
 
     def send(method: str, **headers) -> http.client.HTTPResponse:
-        connection = http.client.HTTPConnection("iam.example")
+        connection = http.client.HTTPConnection("n4.dev.tidegate")
         connection.sock = trust.wrap_socket(socket.create_connection(("127.0.0.1", port)), server_hostname="n4.dev.tidegate")
         connection.request(method, "/users", headers=headers)
         return connection.getresponse()
 
     answer = send("GET")
     assert answer.headers["location"].startswith("/signin") and "max-age" in answer.headers["strict-transport-security"]
-    assert send("GET", host="other.example").headers["location"] == "https://iam.example/users"
-    assert [send("POST", origin=f"{scheme}://iam.example").status for scheme in ("http", "https")] == [403, 303]
+    assert send("GET", host="other.example").headers["location"] == "https://n4.dev.tidegate/users"
+    assert [send("POST", origin=f"{scheme}://n4.dev.tidegate").status for scheme in ("http", "https")] == [403, 303]
     print("over TLS the console has one name")
 
 
@@ -208,7 +208,7 @@ def main() -> None:
     permissions.WORKERS = 4
     with people(sys.argv[1]) as stage:
         config, other = stage.data / "n3.toml", stage.data / "n4"
-        settings = f'"https://iam.example"\ncertificate = "{other}/node.pem"\nkey = "{other}/node.key"'
+        settings = f'"https://n4.dev.tidegate"\ncertificate = "{other}/node.pem"\nkey = "{other}/node.key"'
         config.write_text(config.read_text().replace(f'"{stage.url("n3")}"', settings))
         stage.start(log="warn,openraft=off")
         door, profile = Door(stage.cluster, pathlib.Path(sys.argv[2])), stage.cluster.profile

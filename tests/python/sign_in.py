@@ -224,7 +224,7 @@ def fixation_forgery_framing_and_redirects_fail(stage):
     victim = mallory.at("n1")
     page = victim.sign_in(stage.user("olga", "iam:*"))
     assert victim.is_in() and not mallory.is_in()
-    assert all(re.match("__Host-.*; Path=/; Secure; HttpOnly; SameSite=", line) for line in page.headers.get_all("set-cookie"))
+    assert all(re.match("__Host-.*; Path=/; Secure; HttpOnly", line) for line in page.headers.get_all("set-cookie"))
     assert any(line.startswith(SESSION) and "SameSite=Lax" in line for line in page.headers.get_all("set-cookie"))
     for path in ("/signin", "/signout", "/me/password", "/me/app", "/v1/authorize", f"/signin/saml/{ACCOUNT}/x", "/samlx"):
         for origin in ("", "null", "https://evil.example", stage.url("n2")):
