@@ -432,7 +432,7 @@ def the_operator_deletes_a_root_password_as_at_aws(stage):
     # A role has no user name either, and is not the root user.
     role = own.create_role(RoleName="all", AssumeRolePolicyDocument=policy({"Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}}))["Role"]["Arn"]
     own.attach_role_policy(RoleName="all", PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess")
-    key = stage.iam.create_access_key(UserName=stage.user("olga", "sts:*"))["AccessKey"]
+    key = stage.iam.create_access_key(UserName=stage.user("opal", "sts:*"))["AccessKey"]
     sts = stage.cluster.client("sts", "n1", "/strong", keys=(key["AccessKeyId"], key["SecretAccessKey"]))
     administrator = as_session(stage, sts.assume_role(RoleArn=role, RoleSessionName="try"), "iam")
     for call in (administrator.get_login_profile, administrator.delete_login_profile):
