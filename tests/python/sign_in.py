@@ -385,7 +385,7 @@ def an_old_session_makes_no_credential_for_its_user(stage):
 
 @test
 def a_quarantine_names_what_its_target_has_added_in_anothers_name(stage):
-    key = stage.iam.create_access_key(UserName=stage.user("zoe", "iam:UpdateLoginProfile"))["AccessKey"]
+    key = stage.iam.create_access_key(UserName=stage.user("zack", "iam:UpdateLoginProfile"))["AccessKey"]
     stage.user("zeno", "iam:*")
     stage.cluster.client("iam", "n1", "/strong", keys=(key["AccessKeyId"], key["SecretAccessKey"])).update_login_profile(UserName="zeno", Password=NEW)
     thief = Browser(stage).entered("zeno", NEW)
