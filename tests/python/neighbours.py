@@ -1,10 +1,10 @@
 """What one tenant does to another: a good client's calls while a hostile account uses all that it may.
 
-Usage: neighbours.py PROGRAM PROTO_FOLDER [SECONDS [GROWTH]]. It starts a development cluster of its own and measures the good
+Usage: neighbours.py PROGRAM PROTO_FOLDER [SECONDS]. It starts a development cluster of its own and measures the good
 client in peace. Then the hostile account's administrator contains keys, guesses codes of its devices, lets slow identity
 providers be asked, and asks for batches, simulations and lists without pause. A minute or more means ten times as many
 users, devices and providers. It ends with exit code 1 where the slowest
-hundredth of the good client's calls takes more than GROWTH times as long as in peace (3 by default), or a call is refused.
+hundredth of the good client's calls takes more than three times as long as in peace, or a call is refused.
 """
 
 import base64
@@ -24,7 +24,7 @@ from permissions import started
 from permissions_callers import Caller, Door, Key, document, trusting
 from strangers import good, memory
 
-GROWTH_MAX = float((sys.argv[4:] or ["3"])[0])
+GROWTH_MAX = 3.0
 QUESTION = {"action": "s3:GetObject", "resource": "arn:aws:s3:::a/b"}
 
 
