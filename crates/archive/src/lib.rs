@@ -2,12 +2,14 @@
 //!
 //! The one idea: blocks are stored as they were signed, in the order of their arrival, and the index is
 //! cut into epochs. A write touches only the small index of the last epoch, however long the trail is.
+//! Searches pass over old epochs by summaries, which are made later.
 //!
 //! Invariants:
 //! - a block, its index and the facts that come with it are stored together, and durably;
 //! - a block is stored once, and its row never names another one;
 //! - memory does not grow with the trail.
 
+mod eras;
 mod notes;
 mod recent;
 mod search;
@@ -117,6 +119,7 @@ impl Archive {
             FORMAT => {}
             other => return Err(ArchiveError::Format(other)),
         }
+        db.execute_batch(include_str!("eras.sql"))?;
         // 8 MiB hold the index of the last epochs.
         db.execute_batch("PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = MEMORY")?;
         Ok(Self { writer: Mutex::new(db), reader: None, recent: Mutex::default() })

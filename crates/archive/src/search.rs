@@ -9,7 +9,7 @@ use prost::Message as _;
 use rusqlite::Connection;
 use tidegate_audit::{BadBlock, Event, Filter, Found};
 
-use crate::{Archive, Result, block, rows, value};
+use crate::{Archive, Result, block, eras::Sieve, rows, value};
 
 /// A page ends early after so many blocks.
 const BLOCKS_OF_PAGE: usize = if cfg!(test) { 8 } else { 512 };
@@ -87,7 +87,9 @@ fn candidates(
 ) -> Result<Vec<(u64, Closed)>> {
     // Outside a transaction each probe would lock the file anew.
     let db = db.transaction()?;
-    let mut found = matching(&db, epoch, terms)?;
+    // The index may have expired since the search began.
+    let is_indexed = value(&db, "SELECT is_indexed FROM epochs WHERE epoch = ?", [epoch])?;
+    let mut found = if is_indexed == Some(true) { matching(&db, epoch, terms)? } else { None };
     let mut blocks = Vec::new();
     if let Some(few) = found.as_ref().filter(|found| found.len() <= PROBES_MAX) {
         let sql =
@@ -147,7 +149,7 @@ impl Archive {
             .map(|(newest, epoch, is_indexed)| (newest, Closed::Epoch { epoch, is_indexed }))
             .collect();
         let (mut best, mut opened) = (BTreeMap::<Cursor, Found>::new(), 0);
-        let mut of_nodes = BTreeMap::new();
+        let (mut of_nodes, mut sieve) = (BTreeMap::new(), Sieve::default());
         let rank = |found: &Found| (is_trusted(found.node), !found.is_recovered);
         while let Some((newest, closed)) = heap.pop() {
             if best.len() > limit
@@ -161,12 +163,9 @@ impl Archive {
             let (row, node, places) = match closed {
                 Closed::Block { row, node, places } => (row, node, places),
                 Closed::Epoch { epoch, is_indexed } => {
-                    heap.extend(candidates(
-                        &mut self.reader(),
-                        epoch,
-                        if is_indexed { &mut terms } else { &mut [] },
-                        times,
-                    )?);
+                    if !is_indexed || sieve.passes(self, epoch, &terms)? {
+                        heap.extend(candidates(&mut self.reader(), epoch, &mut terms, times)?);
+                    }
                     continue;
                 }
             };

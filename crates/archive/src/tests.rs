@@ -43,12 +43,17 @@ proptest! {
     fn pages_hold_each_match_once_and_in_order(
         arrivals in prop::collection::vec((0_u64..60, prop::collection::vec((0_u16..90, 0_u64..4), 1..12)), 1..40),
         limit in 1_usize..20, attributes in 0_usize..3, from in 0_u64..30, cold in 0_u64..90,
+        steps in 0_usize..4,
     ) {
         let (archive, mut expected) = (Archive::in_memory().unwrap(), Vec::new());
         for (start, events) in arrivals {
             let events: Vec<_> = events.into_iter().map(|(id, later)| event(id, start + later)).collect();
             expected.extend(events.clone());
             archive.append(&blocks(1, Kind::Calls, events), &[], 100).unwrap();
+            // Summaries are missing, half made or whole.
+            for _ in 0..steps {
+                archive.summarize().unwrap();
+            }
         }
         while archive.expire(cold, 0).unwrap() {}
         let named = [(Attribute::EventName, "Call1".to_owned()), (Attribute::Username, "USER4".to_owned())];
@@ -60,6 +65,85 @@ proptest! {
         let found: Vec<_> = all(&archive, &filter, limit).into_iter().map(|found| found.event).collect();
         prop_assert_eq!(found, expected);
     }
+}
+
+#[test]
+fn summaries_pass_over_epochs_without_a_match_and_expire_with_them() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
+    // Each block fills an epoch. Ada calls in all of them, and is denied in the fourth alone.
+    for epoch in 1..=6 {
+        let mut events: Vec<_> =
+            (0..64).map(|n| event(128 * epoch + 2 * n, epoch.into())).collect();
+        events[7].identity.name = "ada".into();
+        events[if epoch == 4 { 7 } else { 8 }].fail("AccessDenied", "");
+        open().append(&blocks(1, Kind::Calls, events), &[], 9).unwrap();
+    }
+    let named = [
+        (Attribute::Username, "ada"),
+        (Attribute::ErrorCode, "AccessDenied"),
+        (Attribute::ReadOnly, "false"),
+    ];
+    let terms = named.map(|(attribute, value)| attribute.term(1, value));
+    let denied =
+        Filter { attributes: named.map(|(a, value)| (a, value.to_owned())).into(), ..filter() };
+    let opened = |terms: &[i64]| -> Vec<u64> {
+        let (archive, mut sieve) = (open(), eras::Sieve::default());
+        (1..=6).filter(|epoch| sieve.passes(&archive, *epoch, terms).unwrap()).collect()
+    };
+    assert_eq!(opened(&terms), [1, 2, 3, 4, 5, 6]);
+    // The node starts anew behind each step.
+    while open().summarize().unwrap() {
+        assert_eq!(all(&open(), &denied, 9).len(), 1);
+    }
+    assert_eq!(opened(&terms), [4, 6], "the last era is not over");
+    assert_eq!(opened(&terms[2..]), [1, 2, 3, 4, 5, 6], "the term is too common");
+    assert_eq!(opened(&[0]), [6]);
+    let archive = open();
+    while archive.expire(5, 0).unwrap() {}
+    assert_eq!(
+        rows(&archive.reader(), "SELECT DISTINCT era FROM summaries", []).ok(),
+        Some(vec![(2,)])
+    );
+    assert_eq!(all(&archive, &denied, 9).len(), 1);
+    assert!(!archive.summarize().unwrap());
+}
+
+#[test]
+fn a_summary_lets_the_terms_of_strangers_go() {
+    let archive = Archive::in_memory().unwrap();
+    let summarized = |id| {
+        let term = Attribute::EventId.term(1, &uuid(&event(id, 0).id));
+        value::<u64>(&archive.reader(), "SELECT era FROM summaries WHERE term = ?", [term]).unwrap()
+    };
+    for minute in 0..4 {
+        while archive.summarize().unwrap() {}
+        assert_eq!(summarized(0), (minute > 1).then_some(0));
+        let events = (0..64).map(|n| event(128 * minute + 2 * n, minute.into())).collect();
+        archive.append(&blocks(1, Kind::Strangers, events), &[], 9).unwrap();
+    }
+    assert_eq!(summarized(0), None);
+}
+
+#[test]
+fn a_stranger_takes_no_real_event_out_of_a_summary() {
+    let archive = Archive::in_memory().unwrap();
+    let append = |kind, first: u16, time| {
+        let events = (0..64).map(|n| event(first + 2 * n, time)).collect();
+        archive.append(&blocks(1, kind, events), &[], 9).unwrap();
+    };
+    append(Kind::Calls, 128, 9);
+    // One era has a forged block that leaves the index, and the real one with the same ids.
+    append(Kind::Strangers, 0, 1);
+    append(Kind::Calls, 0, 9);
+    append(Kind::Calls, 256, 9);
+    while archive.expire(5, 0).unwrap() {}
+    while archive.summarize().unwrap() {}
+    for minute in 3..6 {
+        append(Kind::Strangers, 128 * minute, 9);
+    }
+    let attributes = vec![(Attribute::EventId, uuid(&event(0, 9).id))];
+    assert_eq!(all(&archive, &Filter { attributes, ..filter() }, 9).len(), 1);
 }
 
 #[test]

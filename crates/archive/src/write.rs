@@ -4,11 +4,11 @@ use prost::Message as _;
 use rusqlite::Connection;
 use tidegate_audit::{Kind, Opened};
 
-use crate::{Archive, Fact, Result, block, notes, rows, run, value};
+use crate::{Archive, Fact, Result, block, eras, notes, rows, run, value};
 
 /// The weight of an epoch: its events, and some for each block. Its index then has about a megabyte,
 /// which one write may touch all over.
-const EPOCH_WEIGHT: usize = if cfg!(test) { 64 } else { 16_384 };
+pub(crate) const EPOCH_WEIGHT: usize = if cfg!(test) { 64 } else { 16_384 };
 const BLOCK_WEIGHT: usize = 3;
 /// An epoch expires as a whole, so it ends after a day.
 const EPOCH_MILLIS: u64 = 86_400_000;
@@ -59,11 +59,11 @@ fn trim_strangers(db: &Connection, node: u64) -> Result<()> {
         // The terms of a damaged block go with their epoch.
         let opened = block(db, row).ok().flatten().and_then(|block| block.open().ok());
         for (term, _) in opened.iter().flat_map(|opened| opened.index.terms()) {
-            run(
-                db,
-                "DELETE FROM terms WHERE epoch = ? AND term = ? AND row = ?",
-                (epoch, term, row),
-            )?;
+            let sql = "DELETE FROM terms WHERE epoch = ? AND term = ? AND row = ?";
+            // A block that has left the index may not be in the summary, and the term is then another's.
+            if run(db, sql, (epoch, term, row))? > 0 {
+                eras::forget(db, epoch, term)?;
+            }
         }
         run(db, "DELETE FROM bodies WHERE row = ?", [row])?;
         run(db, "DELETE FROM blocks WHERE row = ?", [row])?;
@@ -103,6 +103,7 @@ impl Archive {
             run(&db, "DELETE FROM terms WHERE epoch = ?", [epoch])?;
             run(&db, "UPDATE epochs SET is_indexed = 0 WHERE epoch = ?", [epoch])?;
         }
+        let had_summary = eras::expire(&db)?;
         if let Some(epoch) = over {
             for table in ["bodies", "digests", "witnesses", "blocks"] {
                 run(
@@ -119,6 +120,6 @@ impl Archive {
             rows::<()>(&db, "PRAGMA incremental_vacuum", [])?;
         }
         db.commit()?;
-        Ok(cold.or(over).is_some())
+        Ok(had_summary || cold.or(over).is_some())
     }
 }

@@ -112,43 +112,50 @@ pub fn cut(text: &str) -> String {
 
 /// Formats 16 bytes as a UUID.
 pub fn uuid(id: &[u8]) -> String {
-    let mut text = String::with_capacity(36);
-    for (at, byte) in id.iter().enumerate().take(16) {
-        text.extend(matches!(at, 4 | 6 | 8 | 10).then_some('-'));
-        text.extend(
-            [byte >> 4, byte & 15]
-                .into_iter()
-                .filter_map(|digit| char::from_digit(digit.into(), 16)),
-        );
+    with_uuid(id, str::to_owned)
+}
+
+/// The same without an allocation.
+pub(crate) fn with_uuid<T>(id: &[u8], read: impl FnOnce(&str) -> T) -> T {
+    const STARTS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
+    let digit = |number: u8| number + if number < 10 { b'0' } else { b'a' - 10 };
+    let (mut text, mut end) = ([b'-'; 36], 0);
+    for (byte, start) in id.iter().zip(STARTS) {
+        end = start + 2;
+        if let Some(pair) = text.get_mut(start..end) {
+            pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
+        }
     }
-    text
+    read(text.get(..end).and_then(|text| str::from_utf8(text).ok()).unwrap_or_default())
 }
 
 /// The type of a resource, as `CloudTrail` names it.
 pub fn resource_type(arn: &str) -> &'static str {
-    let resource = arn.splitn(6, ':').nth(5).unwrap_or_default();
-    match resource.split('/').next().unwrap_or_default() {
-        "user" => "AWS::IAM::User",
-        "group" => "AWS::IAM::Group",
-        "role" => "AWS::IAM::Role",
-        "policy" => "AWS::IAM::Policy",
-        "instance-profile" => "AWS::IAM::InstanceProfile",
-        "oidc-provider" => "AWS::IAM::OpenIDConnectProvider",
-        "saml-provider" => "AWS::IAM::SamlProvider",
-        "server-certificate" => "AWS::IAM::ServerCertificate",
-        "mfa" => "AWS::IAM::MfaDevice",
-        "root" => "AWS::IAM::Account",
-        "assumed-role" => "AWS::STS::AssumedRole",
-        "federated-user" => "AWS::STS::FederatedUser",
-        "instance" => "AWS::EC2::Instance",
-        "trail" => "AWS::CloudTrail::Trail",
+    // Bytes are split several times as fast as a text is.
+    let resource = arn.as_bytes().splitn(6, |byte| *byte == b':').nth(5).unwrap_or_default();
+    match resource.split(|byte| *byte == b'/').next().unwrap_or_default() {
+        b"user" => "AWS::IAM::User",
+        b"group" => "AWS::IAM::Group",
+        b"role" => "AWS::IAM::Role",
+        b"policy" => "AWS::IAM::Policy",
+        b"instance-profile" => "AWS::IAM::InstanceProfile",
+        b"oidc-provider" => "AWS::IAM::OpenIDConnectProvider",
+        b"saml-provider" => "AWS::IAM::SamlProvider",
+        b"server-certificate" => "AWS::IAM::ServerCertificate",
+        b"mfa" => "AWS::IAM::MfaDevice",
+        b"root" => "AWS::IAM::Account",
+        b"assumed-role" => "AWS::STS::AssumedRole",
+        b"federated-user" => "AWS::STS::FederatedUser",
+        b"instance" => "AWS::EC2::Instance",
+        b"trail" => "AWS::CloudTrail::Trail",
         _ => "Tidegate::Resource",
     }
 }
 
 /// The name at the end of an ARN.
 pub(crate) fn short_name(arn: &str) -> &str {
-    arn.rsplit('/').next().unwrap_or_default()
+    let start = arn.bytes().rposition(|byte| byte == b'/').map_or(0, |slash| slash + 1);
+    arn.get(start..).unwrap_or_default()
 }
 
 impl Event {

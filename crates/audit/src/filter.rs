@@ -2,7 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Event, event::short_name, resource_type, uuid};
+use crate::{
+    Event,
+    event::{short_name, with_uuid},
+    resource_type,
+};
 
 /// An attribute of an event. The numbers are part of the stored terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,7 +74,7 @@ impl Attribute {
     fn visit(self, event: &Event, mut value: impl FnMut(&str)) {
         let who = &event.identity;
         match self {
-            Self::EventId => value(&uuid(&event.id)),
+            Self::EventId => with_uuid(&event.id, value),
             Self::EventName => value(&event.name),
             Self::ReadOnly => value(if event.read_only { "true" } else { "false" }),
             Self::Username => value(&who.name),
@@ -92,7 +96,7 @@ impl Attribute {
 
 /// The term that finds an event by its id.
 pub(crate) fn id_term(account: u64, id: &[u8]) -> i64 {
-    Attribute::EventId.term(account, &uuid(id))
+    with_uuid(id, |id| Attribute::EventId.term(account, id))
 }
 
 /// All that an archive needs to know of a block's events.

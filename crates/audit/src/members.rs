@@ -10,6 +10,8 @@ use tidegate_policy::UnixMillis;
 
 /// Bytes of a request's members, and of an answer's. The longest policy fits beside the other members.
 const BYTES_MAX: usize = 24 << 10;
+/// Most members fit into so many bytes.
+const USUAL_BYTES: usize = 512;
 /// A longer text loses its runs of white space, so that padding can't push a policy out of its record.
 const PADDED_BYTES: usize = 8 << 10;
 /// A message repeats a withheld text if it holds so many of its first characters.
@@ -110,7 +112,9 @@ pub fn written(members: &Map<String, Value>) -> String {
     if members.is_empty() {
         return String::new();
     }
-    let whole = serde_json::to_string(members).unwrap_or_default();
+    let mut whole = Vec::with_capacity(USUAL_BYTES);
+    let is_written = serde_json::to_writer(&mut whole, members).is_ok();
+    let whole = String::from_utf8(whole).ok().filter(|_| is_written).unwrap_or_default();
     if whole.len() <= BYTES_MAX {
         return whole;
     }

@@ -18,6 +18,7 @@ use tidegate_store::NodeStore;
 use tokio::sync::Semaphore;
 
 mod membership;
+mod rounds;
 
 pub use membership::{MembershipError, forget_group, is_half_forgotten, is_remembered, remembered};
 
@@ -192,6 +193,7 @@ struct Inner {
     store: NodeStore,
     now: Arc<dyn Fn() -> u64 + Send + Sync>,
     proposals: Semaphore,
+    rounds: Arc<rounds::Rounds>,
     /// For how long a leader goes on that no quorum hears.
     alone_after: Duration,
     server: Server,
@@ -284,6 +286,7 @@ impl Group {
             store,
             now,
             proposals: Semaphore::new(PROPOSALS_MAX),
+            rounds: Arc::default(),
             alone_after: 2 * timings.election_max,
             server,
         })))
@@ -325,13 +328,8 @@ impl Group {
             return Err(ProposeError::Overloaded);
         };
         let entry = Payload { time: (self.0.now)(), bytes: payload };
-        match tokio::time::timeout(deadline, self.0.raft.client_write(entry)).await {
-            Err(_late) => Err(ProposeError::Unknown),
-            Ok(Ok(written)) => {
-                Ok(Proposed { index: written.log_id.index, response: written.data.0 })
-            }
-            Ok(Err(error)) => Err(error.into()),
-        }
+        let proposed = self.0.rounds.propose(&self.0.raft, entry, deadline);
+        tokio::time::timeout(deadline, proposed).await.unwrap_or(Err(ProposeError::Unknown))
     }
 
     /// A log index that a quorum has confirmed after the call began: whoever has applied it has seen every earlier write.

@@ -213,7 +213,7 @@ impl AccountState {
 
     /// All resources of a kind, ordered by name.
     pub fn resources(&self, kind: ResourceKind) -> impl Iterator<Item = &Arc<Entity<Resource>>> {
-        let from = (kind, Arc::from(""));
+        let from = (kind, Arc::default());
         self.resources.range(from..).take_while(move |((k, _), _)| *k == kind).map(|(_, r)| r)
     }
 
@@ -224,7 +224,7 @@ impl AccountState {
         name: &str,
     ) -> impl Iterator<Item = &'a Arc<str>> {
         let name: Arc<str> = name.to_ascii_lowercase().into();
-        let from = (kind, Arc::clone(&name), Arc::from(""));
+        let from = (kind, Arc::clone(&name), Arc::default());
         self.attachments
             .range(from..)
             .take_while(move |(k, n, _)| *k == kind && *n == name)
@@ -254,7 +254,7 @@ impl AccountState {
         name: &str,
     ) -> impl Iterator<Item = &'a Arc<Inline>> {
         let name: Arc<str> = name.to_ascii_lowercase().into();
-        let from = (kind, Arc::clone(&name), Arc::from(""));
+        let from = (kind, Arc::clone(&name), Arc::default());
         self.inline
             .range(from..)
             .take_while(move |((k, n, _), _)| *k == kind && *n == name)
@@ -264,7 +264,7 @@ impl AccountState {
     /// Names, in lower case, of the groups that a user is in.
     pub fn groups_of<'a>(&'a self, user: &str) -> impl Iterator<Item = &'a Arc<str>> {
         let user: Arc<str> = user.to_ascii_lowercase().into();
-        let from = (Arc::clone(&user), Arc::from(""));
+        let from = (Arc::clone(&user), Arc::default());
         self.memberships.range(from..).take_while(move |(u, _)| *u == user).map(|(_, g)| g)
     }
 

@@ -11,6 +11,7 @@
 //! | 4 | commands are checked on the entities that are found ([`FOUND_ENTITIES`]), and what was deleted does not come back under its name |
 //! | 5 | the log holds the circumstances of a call in fewer bytes ([`SHORT_ENTRIES`]), policies may say what AWS takes and older builds refused ([`WIDE_POLICIES`]), and are compared with a call as AWS was measured to do ([`MEASURED_COMPARISONS`]); MFA devices of one name may have different paths ([`PATHS_OF_DEVICES`]); the operator raises quotas ([`RAISED_QUOTAS`]); more services have roles ([`MORE_SERVICES`]); accounts import hardware tokens ([`HARDWARE_TOKENS`]) and add sinks ([`AUDIT_SINKS`]); only voters speak for an account ([`VOTERS_SPEAK`]) |
 //! | 6 | people sign in ([`SIGN_IN`]); accounts may have 10,000 users and groups ([`LARGE_ACCOUNTS`]); the log holds audit events packed ([`PACKED_EVENTS`]) |
+//! | 7 | audit events in the log are shorter ([`PHRASED_EVENTS`]) |
 //!
 //! What a build does not know of a record it carries along ([`carry`]). New fields stand last in their message: so two builds write the
 //! same bytes, the one that knows a field and the one that carries it.
@@ -22,7 +23,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use crate::{Key, federation, record, region, resource};
 
 /// The version that this build applies at most.
-pub const APPLY_VERSION: u32 = 6;
+pub const APPLY_VERSION: u32 = 7;
 
 /// From this version on users carry who made them.
 pub const CREATED_BY: u32 = 2;
@@ -57,6 +58,8 @@ pub const CALLS_ARE_CARRIED: u32 = 5;
 pub const VOTERS_SPEAK: u32 = 5;
 /// From this version on every voter reads an audit event that is packed against its command.
 pub const PACKED_EVENTS: u32 = 6;
+/// From this version on every voter knows the fixed phrases that such an event may point into.
+pub const PHRASED_EVENTS: u32 = 7;
 /// From this version on people can sign in.
 pub const SIGN_IN: u32 = 6;
 /// From this version on the operator can allow more users and groups than AWS does.

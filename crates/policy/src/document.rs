@@ -199,6 +199,13 @@ impl PolicyDocument {
     /// Characters that count against AWS's size quotas: all but white space (service control policies count it too: use the length
     /// of the source).
     pub fn counted_size(&self) -> usize {
+        if self.source.is_ascii() {
+            return self
+                .source
+                .bytes()
+                .filter(|byte| !matches!(byte, b'\t'..=b'\r' | b' '))
+                .count();
+        }
         self.source.chars().filter(|c| !c.is_whitespace()).count()
     }
 }

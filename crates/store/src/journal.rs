@@ -15,7 +15,7 @@ use std::{
 
 use bytes::{Buf, BufMut, Bytes};
 
-use crate::{Batch, Op, StoreError, keys::full, overlay::Layer};
+use crate::{Batch, Op, StoreError, overlay::Layer};
 
 const MAGIC: &[u8; 8] = b"TGJRNL01";
 /// Length and checksum.
@@ -28,18 +28,18 @@ pub(crate) fn write_rows(batch: &Batch, body: &mut Vec<u8>) {
     for op in batch.ops() {
         match op {
             Op::Put { tree, key, value } => {
-                let key = full(*tree, key);
                 body.put_u8(1);
-                body.put_u32_le(length(key.len()));
-                body.put_slice(&key);
+                body.put_u32_le(length(1 + key.len()));
+                body.put_u8(*tree as u8);
+                body.put_slice(key);
                 body.put_u32_le(length(value.len()));
                 body.put_slice(value);
             }
             Op::Delete { tree, key } => {
-                let key = full(*tree, key);
                 body.put_u8(0);
-                body.put_u32_le(length(key.len()));
-                body.put_slice(&key);
+                body.put_u32_le(length(1 + key.len()));
+                body.put_u8(*tree as u8);
+                body.put_slice(key);
             }
         }
     }

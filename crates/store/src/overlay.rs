@@ -3,13 +3,18 @@
 //! An atomic batch costs sled a write of its own, whatever its size. Gathered here and handed over as one batch at the next sync, the same
 //! rows cost a tenth. Readers look here first, so that a batch is visible at once; a crash loses all of them or, once handed over, keeps
 //! a prefix, as before.
+//!
+//! Rows of Raft's log are held back for some more hand-overs. A busy group purges them by then, and sled never sees them.
 
 use core::ops::Bound;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, VecDeque},
+    sync::Arc,
+};
 
 use bytes::Bytes;
 
-use crate::{Batch, Op, engine::Rows, keys::full};
+use crate::{Batch, Op, Tree, engine::Rows, keys::full};
 
 /// Bytes that a row takes here besides its key and value.
 const ROW_OVERHEAD: usize = 64;
@@ -17,12 +22,35 @@ const ROW_OVERHEAD: usize = 64;
 /// Full key to value; `None`: removed.
 pub(crate) type Layer = BTreeMap<Bytes, Option<Bytes>>;
 
-/// Two layers over an engine: rows that are gathered, and under them rows that are being handed over.
+/// One hand-over.
+#[derive(Debug)]
+pub(crate) struct Leaving {
+    rows: Arc<Layer>,
+    /// The rows of the log from each journal, the oldest first.
+    logs: Vec<Arc<Layer>>,
+    /// So many of those journals are not needed afterwards.
+    pub(crate) journals: usize,
+}
+
+impl Leaving {
+    /// The rows for the engine below. A row of the log is left out if a later journal replaces it.
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (&Bytes, &Option<Bytes>)> {
+        let due = self.logs.iter().enumerate().take(self.journals).flat_map(|(at, log)| {
+            let later = self.logs.iter().skip(at + 1);
+            log.iter().filter(move |(key, _)| !later.clone().any(|log| log.contains_key(*key)))
+        });
+        self.rows.iter().chain(due)
+    }
+}
+
+/// Layers over an engine: rows that are gathered, and under them rows that are being handed over or held back.
 #[derive(Debug, Default)]
 pub(crate) struct Overlay {
     gathered: Layer,
     bytes: usize,
     leaving: Arc<Layer>,
+    /// The rows of the log from each older journal, the oldest first.
+    logs: VecDeque<Arc<Layer>>,
 }
 
 impl Overlay {
@@ -51,49 +79,59 @@ impl Overlay {
         reason = "nothing is known here, or the row is known to be removed"
     )]
     pub(crate) fn get(&self, key: &[u8]) -> Option<Option<Bytes>> {
-        self.gathered.get(key).or_else(|| self.leaving.get(key)).cloned()
+        self.layers(key.first() == Some(&(Tree::Log as u8)))
+            .find_map(|layer| layer.get(key))
+            .cloned()
     }
 
-    /// Begins to hand over what is gathered. It stays visible until [`Overlay::left`].
-    pub(crate) fn leave(&mut self) -> Arc<Layer> {
-        self.bytes = 0;
-        self.leaving = Arc::new(core::mem::take(&mut self.gathered));
-        Arc::clone(&self.leaving)
+    /// The layers of the log, or those of all other trees. The newest is first.
+    fn layers(&self, of_log: bool) -> impl Iterator<Item = &Layer> {
+        let logs = self.logs.iter().rev().filter(move |_| of_log);
+        core::iter::once(&self.gathered)
+            .chain(logs.chain((!of_log).then_some(&self.leaving)).map(|layer| &**layer))
+    }
+
+    /// Begins to hand over what is gathered, but for the log of the last `held` journals. It stays visible until [`Overlay::left`].
+    pub(crate) fn leave(&mut self, held: usize) -> Leaving {
+        let mut rows = core::mem::take(&mut self.gathered);
+        let mut log = rows.split_off(&[Tree::Log as u8][..]);
+        rows.append(&mut log.split_off(&[Tree::Log as u8 + 1][..]));
+        (self.bytes, self.leaving) = (0, Arc::new(rows));
+        self.logs.push_back(Arc::new(log));
+        let journals = self.logs.len().saturating_sub(held);
+        Leaving { rows: Arc::clone(&self.leaving), logs: self.logs.clone().into(), journals }
     }
 
     /// The engine below has what was handed over.
-    pub(crate) fn left(&mut self) {
+    pub(crate) fn left(&mut self, leaving: &Leaving) {
         self.leaving = Arc::default();
+        self.logs.drain(..leaving.journals);
     }
 
-    /// What is here in a range, ascending, as far as `limit` rows of an answer can depend on it.
+    /// What is here in a range of one tree, ascending, as far as `limit` rows of an answer can depend on it.
     pub(crate) fn range(
         &self,
+        tree: Tree,
         range: &(Bound<Bytes>, Bound<Bytes>),
         limit: usize,
     ) -> Vec<(Bytes, Option<Bytes>)> {
-        let mut upper = self.gathered.range(range.clone()).peekable();
-        let mut lower = self.leaving.range(range.clone()).peekable();
+        let mut layers: Vec<_> = self
+            .layers(tree == Tree::Log)
+            .map(|layer| layer.range(range.clone()).peekable())
+            .collect();
         let (mut found, mut rows) = (Vec::new(), 0);
         while rows < limit {
-            let from_lower = match (upper.peek(), lower.peek()) {
-                (None, None) => break,
-                (Some(_), None) => false,
-                (None, Some(_)) => true,
-                (Some((a, _)), Some((b, _))) => {
-                    if a == b {
-                        // The upper row hides the lower one.
-                        lower.next();
-                        continue;
-                    }
-                    b < a
-                }
-            };
-            let next = if from_lower { lower.next() } else { upper.next() };
-            if let Some((key, value)) = next {
-                rows += usize::from(value.is_some());
-                found.push((key.clone(), value.clone()));
+            // Of equal keys this is the first, which hides the older ones.
+            let next = layers
+                .iter_mut()
+                .filter_map(|layer| layer.peek().copied())
+                .min_by_key(|(key, _)| *key);
+            let Some((key, value)) = next else { break };
+            for layer in &mut layers {
+                layer.next_if(|(other, _)| *other == key);
             }
+            rows += usize::from(value.is_some());
+            found.push((key.clone(), value.clone()));
         }
         found
     }

@@ -24,12 +24,16 @@ use crate::{
     engine::Rows,
     journal::{self, Journal},
     keys::{self, full},
-    overlay::{Layer, Overlay, laid_over},
+    overlay::{Leaving, Overlay, laid_over},
 };
 
 /// Bytes that are gathered before they are handed to the database: many rewrites of a row become one, and the start after a crash reads
-/// no more than twice this.
+/// no more than four times this.
 const GATHERED_MAX: usize = 16 << 20;
+/// Older journals that are kept for their rows of Raft's log. With the present one they hold what a busy group writes between two purges.
+const HELD_JOURNALS: usize = 2;
+/// They are kept only while the disk has so many bytes beyond its reserve.
+const HOLDING_ROOM: u64 = 256 << 20;
 /// Bytes of a segment of the database file. sled writes whatever exceeds a quarter of it into a file of its own, without an fsync. A
 /// leaf holds up to 17 rows before it is divided, so a quarter must exceed 17 times [`ROW_MAX`](crate::ROW_MAX), with room to spare.
 /// Part of the format: a store is opened only with the size that it was made with.
@@ -90,6 +94,8 @@ struct Shared {
 #[derive(Debug)]
 struct Writing {
     journal: Journal,
+    /// Older journals whose rows of the log are held back, the oldest first.
+    held: Vec<PathBuf>,
     handing_over: Option<JoinHandle<()>>,
 }
 
@@ -98,6 +104,8 @@ struct Writing {
 pub struct SledEngine {
     shared: Arc<Shared>,
     options: SledOptions,
+    /// [`GATHERED_MAX`], but for tests.
+    pub(crate) gathered_max: usize,
     /// Held for a whole sync: one at a time.
     writing: Mutex<Writing>,
     /// Bytes left on the disk, and when they were counted.
@@ -155,7 +163,10 @@ impl Shared {
 
     /// Hands rows to the database, and waits for the device as the mode says. Row by row: the journal holds all of them until this is done,
     /// and every reader in the process would wait for the end of a batch.
-    fn hand_over(&self, rows: &Layer) -> Result<(), StoreError> {
+    fn hand_over<'r>(
+        &self,
+        rows: impl Iterator<Item = (&'r Bytes, &'r Option<Bytes>)>,
+    ) -> Result<(), StoreError> {
         for (key, value) in rows {
             let before = match value {
                 Some(value) => self.db.insert(&**key, &**value),
@@ -170,11 +181,11 @@ impl Shared {
         }
     }
 
-    /// Hands over what has left the overlay, and lets its journal go.
-    fn settle(&self, rows: &Layer, journal: PathBuf) {
-        let done = self.hand_over(rows).and_then(|()| {
-            self.gathered.lock().overlay.left();
-            journal::remove(&self.folder, &[journal])
+    /// Hands over what has left the overlay, and lets its journals go.
+    fn settle(&self, leaving: &Leaving, journals: &[PathBuf]) {
+        let done = self.hand_over(leaving.rows()).and_then(|()| {
+            self.gathered.lock().overlay.left(leaving);
+            journal::remove(&self.folder, journals)
         });
         if let Err(error) = done {
             tracing::error!(%error, "the journal can't be handed over; the store takes no more writes until it is opened anew");
@@ -224,7 +235,7 @@ impl SledEngine {
         };
         let (rows, paths) = journal::left_over(folder)?;
         if !rows.is_empty() {
-            shared.hand_over(&rows)?;
+            shared.hand_over(rows.iter())?;
         }
         // First the old go: a crash must not leave one with a torn end before a newer one.
         journal::remove(folder, &paths)?;
@@ -232,7 +243,8 @@ impl SledEngine {
         Ok(Self {
             shared: Arc::new(shared),
             options,
-            writing: Mutex::new(Writing { journal, handing_over: None }),
+            gathered_max: GATHERED_MAX,
+            writing: Mutex::new(Writing { journal, held: Vec::new(), handing_over: None }),
             space: Mutex::default(),
         })
     }
@@ -240,7 +252,10 @@ impl SledEngine {
     /// Appends to the journal what it lacks. When much is gathered, begins to hand it to the database.
     fn write_back(&self) -> Result<(), StoreError> {
         let writing = &mut *self.writing.lock();
-        let due = self.log(writing)? > GATHERED_MAX;
+        // What is held back goes while the disk still has room for it.
+        let is_tight = self.available() < self.options.reserve_bytes.saturating_add(HOLDING_ROOM);
+        let held = if is_tight { 0 } else { HELD_JOURNALS };
+        let due = self.log(writing)? > self.gathered_max || writing.held.len() > held;
         if !due {
             return Ok(());
         }
@@ -253,17 +268,19 @@ impl SledEngine {
         self.shared.check_whole()?;
         let (body, leaving) = {
             let mut gathered = self.shared.gathered.lock();
-            (core::mem::take(&mut gathered.unlogged), gathered.overlay.leave())
+            (core::mem::take(&mut gathered.unlogged), gathered.overlay.leave(held))
         };
         // Rows must be in the journal before they are in the database: a start lays the one over the other.
         let sync = self.options.sync == SyncMode::Fsync;
         let logged = if body.is_empty() { Ok(()) } else { writing.journal.append(&body, sync) };
         let old =
             logged.and_then(|()| writing.journal.rotate()).or_else(|e| self.shared.fail(e))?;
+        writing.held.push(old);
+        let done: Vec<_> = writing.held.drain(..leaving.journals).collect();
         let shared = Arc::clone(&self.shared);
         let thread = std::thread::Builder::new()
             .name("tidegate-hand-over".to_owned())
-            .spawn(move || shared.settle(&leaving, old));
+            .spawn(move || shared.settle(&leaving, &done));
         writing.handing_over = Some(thread.or_else(|e| self.shared.fail(io_failed(&e)))?);
         Ok(())
     }
@@ -295,6 +312,15 @@ impl SledEngine {
     #[cfg(test)]
     pub(crate) fn gathered_bytes(&self) -> usize {
         self.shared.gathered.lock().overlay.bytes()
+    }
+
+    /// Waits for the hand-over, and counts the rows of a tree that the database itself has.
+    #[cfg(test)]
+    pub(crate) fn settled_rows(&self, tree: Tree) -> usize {
+        if let Some(thread) = self.writing.lock().handing_over.take() {
+            thread.join().unwrap();
+        }
+        self.shared.db.scan_prefix([tree as u8]).count()
     }
 
     fn available(&self) -> u64 {
@@ -335,7 +361,7 @@ impl Engine for SledEngine {
     ) -> Result<Rows, StoreError> {
         // sled panics on a range that ends before it begins.
         let Some(range) = keys::range(tree, from, to) else { return Ok(Vec::new()) };
-        let over = self.shared.gathered.lock().overlay.range(&range, limit);
+        let over = self.shared.gathered.lock().overlay.range(tree, &range, limit);
         let under = self.shared.db.range(range).map(|r| r.map(row).map_err(|e| failed(&e)));
         let rows = laid_over(over, under, limit)?;
         Ok(rows.into_iter().map(|(key, value)| (key.slice(1..), value)).collect())
@@ -344,12 +370,11 @@ impl Engine for SledEngine {
     fn last(&self, tree: Tree, prefix: &[u8]) -> Result<Option<(Bytes, Bytes)>, StoreError> {
         let prefix = full(tree, prefix);
         let end = keys::end_of_prefix(&prefix).map_or(Bound::Unbounded, Bound::Excluded);
-        let mut over = self
-            .shared
-            .gathered
-            .lock()
-            .overlay
-            .range(&(Bound::Included(prefix.clone()), end), usize::MAX);
+        let mut over = self.shared.gathered.lock().overlay.range(
+            tree,
+            &(Bound::Included(prefix.clone()), end),
+            usize::MAX,
+        );
         let mut under =
             self.shared.db.scan_prefix(&prefix).rev().map(|r| r.map(row).map_err(|e| failed(&e)));
         let mut below = under.next().transpose()?;
@@ -380,7 +405,7 @@ impl Engine for SledEngine {
             gathered.overlay.add(batch)
         };
         // Whoever applies and never syncs pays for it here.
-        if bytes > 2 * GATHERED_MAX { self.write_back() } else { Ok(()) }
+        if bytes > 2 * self.gathered_max { self.write_back() } else { Ok(()) }
     }
 
     fn sync(&self) -> Result<(), StoreError> {

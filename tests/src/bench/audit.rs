@@ -102,6 +102,8 @@ fn fill(file: &Path, records: u64, block: u64) -> Result<(), Failure> {
         );
         if blocks.len() >= 100 || first + block >= records {
             archive.append(&core::mem::take(&mut blocks), &[], time(first))?;
+            // As a node does while its trail grows.
+            while archive.summarize()? {}
         }
     }
     Ok(std::fs::File::open(file)?.sync_all()?)

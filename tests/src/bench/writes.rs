@@ -54,6 +54,8 @@ const ENTITIES: usize = 64;
 const VALUE: usize = 256;
 /// Spreads numbers over all 128 bits: an odd factor gives each another one.
 const SPREAD: u128 = 0x9e37_79b9_7f4a_7c15_f39c_c060_5ced_c835;
+/// The disk alone is measured for no longer than this.
+const DISK_TIME: Duration = Duration::from_secs(3);
 /// Connections that the clients share.
 const CONNECTIONS: usize = 8;
 
@@ -204,7 +206,7 @@ async fn theirs(
 pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
     let folder = tempfile::tempdir_in(&args.folder)?;
     let time = Duration::from_secs(args.seconds);
-    let raw = disk(folder.path(), time)?;
+    let raw = disk(folder.path(), time.min(DISK_TIME))?;
     println!(
         "append of 1 KiB and fdatasync, one writer: {:.0} a second, p50 {}\n",
         raw.rate,

@@ -394,6 +394,39 @@ async fn without_a_quorum_nothing_is_promised_and_afterwards_nothing_is_lost() {
     assert_eq!(seen[1], seen[2]);
 }
 
+/// Many proposals at once, each with its number as its text.
+async fn crowd(group: &Group, deadline: Duration) -> Vec<Result<Proposed, ProposeError>> {
+    futures::future::join_all((0..200).map(|n| group.propose(format!("{n}").into(), deadline)))
+        .await
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn each_caller_of_a_round_gets_its_own_outcome() {
+    let cluster = Cluster::start().await;
+    cluster.propose("first").await;
+    let leader = cluster.leader();
+    let group = cluster.group(leader);
+    let done: Vec<_> = crowd(&group, Duration::from_secs(9)).await.into_iter().flatten().collect();
+    let rows = cluster.rows(leader, done.iter().map(|done| done.index).max().unwrap()).await;
+    assert_eq!((done.len(), rows.len()), (200, 201));
+    for (n, Proposed { index, response }) in done.into_iter().enumerate() {
+        assert_eq!(response, format!("{n}"));
+        assert!(rows.iter().any(|(at, _, bytes)| (*at, bytes) == (index, &response)));
+    }
+    let others = VOTERS.into_iter().filter(|node| *node != leader);
+    for node in others.clone() {
+        for refused in crowd(&cluster.group(node), Duration::from_secs(9)).await {
+            assert!(matches!(refused, Err(ProposeError::NotLeader { .. })), "{refused:?}");
+        }
+    }
+    for node in others {
+        cluster.stop_node(node).await;
+    }
+    for lost in crowd(&group, Duration::from_millis(100)).await {
+        assert!(matches!(lost, Err(ProposeError::Unknown | ProposeError::NoQuorum)), "{lost:?}");
+    }
+}
+
 struct Build {
     sled: bool,
 }

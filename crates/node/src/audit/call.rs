@@ -11,7 +11,11 @@ use std::{
 };
 
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, request::Parts};
+use http::{
+    HeaderMap, HeaderValue,
+    header::{AUTHORIZATION, HOST, USER_AGENT},
+    request::Parts,
+};
 use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::{Map, Value};
@@ -22,7 +26,10 @@ use tidegate_audit::{
 };
 use tidegate_authn::merkle;
 use tidegate_consensus::ENTRY_MAX;
-use tidegate_model::{AccountState, Command, Envelope, version::PACKED_EVENTS};
+use tidegate_model::{
+    AccountState, Command, Envelope,
+    version::{PACKED_EVENTS, PHRASED_EVENTS},
+};
 use tidegate_proto::peer::v1::Arrival;
 use tidegate_query::{Code, Refusal};
 use tidegate_replica::GroupId;
@@ -199,8 +206,9 @@ pub(crate) fn entry(
     });
     let Some(event) = event.flatten() else { return Ok(bytes) };
     let mut pending = Pending { event, node: core.me.0, ..Pending::default() };
-    if upgrade::version_of(&core.views.load(), group) >= PACKED_EVENTS {
-        pending.pack_against(&bytes);
+    let version = upgrade::version_of(&core.views.load(), group);
+    if version >= PACKED_EVENTS {
+        pending.pack_against(&bytes, version >= PHRASED_EVENTS);
     }
     let audit = pending.encode_to_vec().into();
     // Protobuf reads two messages in a row as one.
@@ -243,7 +251,7 @@ pub(crate) fn count(core: &Core, address: &str, access_key: &str, code: Code) {
 
 /// The key id that a request names, proven or not.
 pub(crate) fn named_key(parts: &Parts) -> &str {
-    let header = parts.headers.get("authorization").and_then(|value| value.to_str().ok());
+    let header = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let credential = header.or(parts.uri.query()).and_then(|text| text.split_once("Credential="));
     credential.and_then(|(_, rest)| rest.split(['/', '%']).next()).unwrap_or_default()
 }
@@ -257,7 +265,8 @@ impl Draft {
         event.shared_with =
             facts::other_account(event, [&self.request, &self.response], operator(core))
                 .unwrap_or(0);
-        if let Some(before) = self.state.as_ref().filter(|_| succeeds) {
+        let is_open = succeeds && !event.facts.contains_key(alarms::ADMINISTRATOR);
+        if let Some(before) = self.state.as_ref().filter(|_| is_open) {
             // The first call sees the account before the change, the second one after it.
             let view = core.views.load();
             facts::note_administrator(event, view.account(before.id()).unwrap_or(before));
@@ -307,12 +316,13 @@ impl<'c> Call<'c> {
     ) -> Self {
         let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
         let text = |name| cut(&String::from_utf8_lossy(header(name)));
+        let authorization = header(AUTHORIZATION);
         let Arrival { event_id, time, tls } = parts.extensions.get().cloned().unwrap_or_default();
-        let id = if event_id.is_empty() || header("authorization").is_empty() {
+        let id = if event_id.is_empty() || authorization.is_empty() {
             operations::draw(core).to_vec().into()
         } else if carrying::is_brought() {
             // A carrier can't give one call the id of another.
-            merkle::leaf([&event_id[..], header("authorization")]).into_iter().take(16).collect()
+            merkle::leaf([&event_id[..], authorization]).into_iter().take(16).collect()
         } else {
             event_id
         };
@@ -323,10 +333,10 @@ impl<'c> Call<'c> {
             region: region.to_owned(),
             identity: Identity { access_key: cut(named_key(parts)), ..Identity::default() },
             address: address.map(|address| address.to_string()).unwrap_or_default(),
-            user_agent: text("user-agent"),
+            user_agent: text(USER_AGENT),
             request_id: request_id.to_owned(),
             tls: cut(&tls),
-            host: parts.uri.authority().map_or_else(|| text("host"), |host| cut(host.as_str())),
+            host: parts.uri.authority().map_or_else(|| text(HOST), |host| cut(host.as_str())),
             ..Event::default()
         };
         Self { core, draft: Arc::new(Mutex::new(Draft { event, ..Draft::default() })) }

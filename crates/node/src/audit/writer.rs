@@ -143,6 +143,7 @@ pub(crate) struct Writer {
     /// The time that records expire by.
     age: u64,
     has_expired: bool,
+    has_summarized: bool,
     settling: pending::Settling,
 }
 
@@ -220,6 +221,10 @@ impl Writer {
             self.has_expired =
                 archive.expire(ago(settings.search_days), ago(settings.keep_days))?;
             archive.append(&[], &[(AGE.to_owned(), self.age.to_be_bytes().to_vec())], 0)?;
+        }
+        let is_low = core.trail.backlog.lock().is_low;
+        if (core::mem::take(&mut self.has_summarized) || is_due) && !is_low {
+            self.has_summarized = archive.summarize()?;
         }
         ended
     }

@@ -6,8 +6,9 @@ use std::{collections::BTreeMap, sync::LazyLock};
 use futures::StreamExt as _;
 use http::Response;
 use http_body_util::{BodyExt as _, BodyStream, StreamBody};
+use prost::encoding::{WireType, decode_key, decode_varint};
 use prost_reflect::{
-    DescriptorPool, DynamicMessage, FieldDescriptor, MessageDescriptor, MethodDescriptor,
+    DescriptorPool, DynamicMessage, FieldDescriptor, Kind, MessageDescriptor, MethodDescriptor,
     ReflectMessage as _, Value,
 };
 use serde_json::{Value as Json, json};
@@ -27,11 +28,27 @@ pub(super) struct Method {
     service: &'static str,
     /// True if its record may have `responseElements`.
     keeps_answer: bool,
+    /// The numbers of the request's plain texts, each with its name in a record.
+    texts: Vec<(u32, String)>,
 }
 
 /// Tokens stand in `additionalEventData`.
 fn is_member(field: &FieldDescriptor) -> bool {
     !matches!(field.name(), "metadata" | "evidence" | "consistency")
+}
+
+fn texts(shape: &MessageDescriptor) -> Vec<(u32, String)> {
+    let is_plain = |field: &FieldDescriptor| {
+        field.kind() == Kind::String && !field.is_list() && !field.supports_presence()
+    };
+    let plain = shape.fields().filter(|field| is_plain(field) && is_member(field));
+    plain.map(|field| (field.number(), field.json_name().to_owned())).collect()
+}
+
+/// The first message of a body, behind gRPC's prefix: one byte of flags and four of length.
+fn first_message(body: &[u8]) -> Option<&[u8]> {
+    let (length, rest) = body.get(1..)?.split_first_chunk()?;
+    rest.get(..u32::from_be_bytes(*length) as usize)
 }
 
 static METHODS: LazyLock<BTreeMap<String, Method>> = LazyLock::new(|| {
@@ -47,10 +64,8 @@ static METHODS: LazyLock<BTreeMap<String, Method>> = LazyLock::new(|| {
             let own = if descriptor.name() == "LookupEvents" { "cloudtrail" } else { "tidegate" };
             let keeps_answer = facts::keeps_answer(descriptor.name())
                 && descriptor.output().fields().any(|field| is_member(&field));
-            all.insert(
-                path,
-                Method { descriptor, keeps_answer, service: of_aws.map_or(own, Service::scope) },
-            );
+            let (service, texts) = (of_aws.map_or(own, Service::scope), texts(&descriptor.input()));
+            all.insert(path, Method { descriptor, service, keeps_answer, texts });
         }
     }
     all
@@ -113,16 +128,37 @@ impl Method {
             .collect()
     }
 
-    /// Reads the first message of a body, behind gRPC's prefix: one byte of flags and four of length.
+    /// Reads the first message of a body.
     fn read(&self, sieve: &mut Sieve, shape: MessageDescriptor, body: &[u8]) -> Option<Members> {
-        let (length, rest) = body.get(1..)?.split_first_chunk()?;
-        let message =
-            DynamicMessage::decode(shape, rest.get(..u32::from_be_bytes(*length) as usize)?);
-        Some(self.members(sieve, &message.ok()?))
+        Some(self.members(sieve, &DynamicMessage::decode(shape, first_message(body)?).ok()?))
+    }
+
+    /// Reads a request as [`Self::read`] does, if it has only plain texts, each once and in order.
+    /// Most changes are such, and reflection takes several times as long.
+    fn read_texts(&self, sieve: &mut Sieve, body: &[u8]) -> Option<Members> {
+        let (mut rest, mut known, mut found) =
+            (first_message(body)?, self.texts.iter(), Vec::new());
+        while !rest.is_empty() {
+            let (number, WireType::LengthDelimited) = decode_key(&mut rest).ok()? else {
+                return None;
+            };
+            let (_, name) = known.find(|(known, _)| *known == number)?;
+            let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
+            let text = str::from_utf8(rest.split_off(..length)?).ok()?;
+            found.extend((!text.is_empty()).then_some((name, text)));
+        }
+        let mut members = Members::new();
+        for (name, text) in found {
+            members.extend(sieve.text(name, text).map(|text| (name.clone(), text)));
+        }
+        Some(members)
     }
 
     pub(super) fn request(&self, body: &[u8]) {
-        call::request(|sieve| self.read(sieve, self.descriptor.input(), body).unwrap_or_default());
+        call::request(|sieve| {
+            let members = self.read_texts(sieve, body);
+            members.or_else(|| self.read(sieve, self.descriptor.input(), body)).unwrap_or_default()
+        });
     }
 
     /// Notes the first message of an answer, where its record has one.
@@ -147,4 +183,36 @@ impl Method {
 /// A refusal has its status in the headers; a good answer has it at its end.
 pub(super) fn succeeded(answer: &Response<Body>) -> bool {
     !answer.headers().contains_key("grpc-status")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A hostile client must not make a record say something else than the handler reads.
+    #[test]
+    fn plain_texts_are_read_as_reflection_reads_them() {
+        let mut fields = vec![vec![], vec![8, 1], vec![10, 9, b'x']];
+        for key in (1..=6).map(|number| number << 3 | 2) {
+            fields.extend([vec![key, 0], vec![key, 1, b'a' + key % 26], vec![key, 1, 0xff]]);
+        }
+        let mut compared = 0;
+        for method in METHODS.values() {
+            for (one, two) in fields.iter().flat_map(|one| fields.iter().map(move |two| (one, two)))
+            {
+                let body =
+                    [&[0, 0, 0, 0, u8::try_from(one.len() + two.len()).unwrap()], &one[..], two]
+                        .concat();
+                let (mut fast, mut slow) = (Sieve::default(), Sieve::default());
+                let Some(members) = method.read_texts(&mut fast, &body) else {
+                    assert!(!fast.has_withheld());
+                    continue;
+                };
+                compared += usize::from(members.len() == 2);
+                assert_eq!(Some(members), method.read(&mut slow, method.descriptor.input(), &body));
+                assert_eq!(fast.has_withheld(), slow.has_withheld());
+            }
+        }
+        assert!(compared > 100);
+    }
 }

@@ -4,6 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::Tree;
+use crate::keys::full;
 
 fn batch(n: u8) -> Batch {
     let mut batch = Batch::default();

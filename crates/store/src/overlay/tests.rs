@@ -10,6 +10,7 @@ enum Step {
     /// Writes keys of one byte; a value of 0 removes.
     Apply(Vec<(u8, u8)>),
     Sync,
+    Restart,
     Scan {
         from: u8,
         to: u8,
@@ -21,11 +22,12 @@ enum Step {
 
 fn steps() -> impl Strategy<Value = Vec<Step>> {
     let step = prop_oneof![
-        4 => prop::collection::vec((0..16u8, 0..3u8), 0..6).prop_map(Step::Apply),
-        1 => Just(Step::Sync),
-        2 => (0..17u8, 0..17u8, 0..20usize).prop_map(|(from, to, limit)| Step::Scan { from, to, limit }),
-        1 => (0..16u8).prop_map(Step::Get),
-        1 => (0..5u8).prop_map(Step::Last),
+        12 => prop::collection::vec((0..16u8, 0..3u8), 0..6).prop_map(Step::Apply),
+        4 => Just(Step::Sync),
+        1 => Just(Step::Restart),
+        6 => (0..17u8, 0..17u8, 0..20usize).prop_map(|(from, to, limit)| Step::Scan { from, to, limit }),
+        3 => (0..16u8).prop_map(Step::Get),
+        3 => (0..5u8).prop_map(Step::Last),
     ];
     prop::collection::vec(step, 1..40)
 }
@@ -35,17 +37,18 @@ fn key(n: u8) -> [u8; 2] {
     [n / 4, n]
 }
 
-fn batch(writes: &[(u8, u8)]) -> Batch {
+fn batch(tree: Tree, writes: &[(u8, u8)]) -> Batch {
     let mut batch = Batch::default();
     for (n, value) in writes {
         match value {
-            0 => batch.delete(Tree::Log, key(*n).to_vec()),
-            value => batch.put(Tree::Log, key(*n).to_vec(), vec![*value]),
+            0 => batch.delete(tree, key(*n).to_vec()),
+            value => batch.put(tree, key(*n).to_vec(), vec![*value]),
         }
     }
     // Neighbours in the one key space, which no answer may show.
     batch.put(Tree::Clock, vec![255, 255], vec![1]);
     batch.put(Tree::Meta, vec![0], vec![1]);
+    batch.put(Tree::Tombstone, vec![0], vec![1]);
     batch
 }
 
@@ -53,21 +56,34 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 48, ..ProptestConfig::default() })]
 
     #[test]
-    fn sled_answers_as_a_plain_map(steps in steps()) {
+    fn sled_answers_as_a_plain_map(
+        steps in steps(),
+        tree in prop::sample::select(vec![Tree::Log, Tree::Log, Tree::Local]),
+        gathered_max in prop::sample::select(vec![1, 500, 1 << 20]),
+    ) {
         let folder = tempfile::tempdir().unwrap();
         let options = SledOptions { cache_bytes: 1 << 20, ..SledOptions::default() };
-        let sled = SledEngine::open(folder.path(), options).unwrap();
+        let open = || {
+            let mut sled = SledEngine::open(folder.path(), options).unwrap();
+            sled.gathered_max = gathered_max;
+            sled
+        };
+        let mut sled = open();
         let plain = MemoryEngine::default();
         for step in steps {
             match step {
                 Step::Apply(writes) => {
-                    let batch = batch(&writes);
+                    let batch = batch(tree, &writes);
                     sled.apply(&batch).unwrap();
                     plain.apply(&batch).unwrap();
                 }
                 Step::Sync => {
                     sled.sync().unwrap();
                     plain.sync().unwrap();
+                }
+                Step::Restart => {
+                    drop(sled);
+                    sled = open();
                 }
                 Step::Scan { from, to, limit } => {
                     let (from, to) = (key(from), key(to));
@@ -77,19 +93,47 @@ proptest! {
                         (Bound::Unbounded, Bound::Included(&to[..])),
                         (Bound::Included(&from[..]), Bound::Unbounded),
                     ] {
-                        let [a, b] = [&sled as &dyn Engine, &plain].map(|e| e.scan(Tree::Log, bounds.0, bounds.1, limit));
+                        let [a, b] = [&sled as &dyn Engine, &plain].map(|e| e.scan(tree, bounds.0, bounds.1, limit));
                         prop_assert_eq!(a, b, "{:?} limit {}", bounds, limit);
                     }
                 }
-                Step::Get(n) => prop_assert_eq!(sled.get(Tree::Log, &key(n)), plain.get(Tree::Log, &key(n))),
-                Step::Last(n) => prop_assert_eq!(sled.last(Tree::Log, &[n]), plain.last(Tree::Log, &[n])),
+                Step::Get(n) => prop_assert_eq!(sled.get(tree, &key(n)), plain.get(tree, &key(n))),
+                Step::Last(n) => prop_assert_eq!(sled.last(tree, &[n]), plain.last(tree, &[n])),
             }
         }
         // What was synced, and what a clean end wrote, is there when it is opened again.
         drop(sled);
-        let sled = SledEngine::open(folder.path(), options).unwrap();
-        let all = |e: &dyn Engine| e.scan(Tree::Log, Bound::Unbounded, Bound::Unbounded, usize::MAX);
+        let sled = open();
+        let all = |e: &dyn Engine| e.scan(tree, Bound::Unbounded, Bound::Unbounded, usize::MAX);
         prop_assert_eq!(all(&sled), all(&plain));
+    }
+}
+
+#[test]
+fn a_log_that_is_purged_in_time_never_reaches_sled() {
+    for (reserve_bytes, in_sled, journals) in [(0, 0, 3), (u64::MAX / 2, 2, 1)] {
+        let folder = tempfile::tempdir().unwrap();
+        let options = SledOptions { reserve_bytes, ..SledOptions::default() };
+        let mut sled = SledEngine::open(folder.path(), options).unwrap();
+        // Each batch ends a journal, and purges the entry before the last.
+        sled.gathered_max = 0;
+        for n in 2..9 {
+            sled.apply(&batch(Tree::Log, &[(n, 1), (n - 2, 0)])).unwrap();
+            assert!(sled.settled_rows(Tree::Log) <= in_sled);
+        }
+        assert_eq!([Tree::Log, Tree::Meta].map(|tree| sled.settled_rows(tree)), [in_sled, 1]);
+        let names = std::fs::read_dir(folder.path()).unwrap().map(|file| file.unwrap().file_name());
+        assert_eq!(
+            names.filter(|name| name.to_string_lossy().starts_with("journal")).count(),
+            journals
+        );
+        // What stays does reach it, and a start finds what has not.
+        for n in 9..12 {
+            sled.apply(&batch(Tree::Log, &[(n, 1)])).unwrap();
+        }
+        assert!(sled.settled_rows(Tree::Log) >= 3);
+        drop(sled);
+        assert_eq!(SledEngine::open(folder.path(), options).unwrap().settled_rows(Tree::Log), 5);
     }
 }
 
@@ -179,7 +223,7 @@ fn a_hand_over_that_a_crash_cut_short_is_done_again() {
         let writes: Vec<(u8, u8)> =
             (0..16).map(|n| (n, if n % 5 == round { 0 } else { round })).collect();
         for engine in [&sled as &dyn Engine, &plain] {
-            engine.apply(&batch(&writes)).unwrap();
+            engine.apply(&batch(Tree::Log, &writes)).unwrap();
             engine.sync().unwrap();
         }
     }

@@ -1,0 +1,135 @@
+//! Summaries of the index, so that a search for something rare passes over most epochs.
+//!
+//! An era is a run of epochs. Once it is over, its summary lists the events of each term in one row.
+//! A summary may name an epoch in vain, but never leaves out one that has a match.
+
+use std::collections::BTreeMap;
+
+use rusqlite::Connection;
+
+use crate::{Archive, Result, rows, run, value, write::EPOCH_WEIGHT};
+
+/// Epochs of an era. Each has a bit of a `u64`.
+const ERA: u64 = if cfg!(test) { 2 } else { 32 };
+/// A summary gives up on a term with more events, a sixteenth of a full era. Its first epochs fill a page.
+const POSTINGS_MAX: usize = if cfg!(test) { 24 } else { 32_768 };
+/// One step reads so many rows of each epoch, and the other rows of its last term.
+const STEP_ROWS: u32 = if cfg!(test) { 16 } else { 1_024 };
+
+/// An event: the place of its epoch in the era, and a hash of its row and place.
+type Posting = [u8; 3];
+
+fn posting(epoch: u64, row: u64, place: u8) -> Posting {
+    let [low, high, ..] = row.wrapping_mul(0x9e37).wrapping_add(place.into()).to_le_bytes();
+    [(epoch % ERA) as u8, high, low]
+}
+
+/// A bit for each epoch of an era that may have an event with all terms.
+fn epochs_with(db: &mut Connection, era: u64, terms: &[i64]) -> Result<u64> {
+    let db = db.transaction()?;
+    if value::<u64>(&db, "SELECT era FROM eras WHERE era = ? AND next_term IS NULL", [era])?
+        .is_none()
+    {
+        return Ok(u64::MAX);
+    }
+    let mut lists = Vec::new();
+    for term in terms {
+        let sql = "SELECT postings FROM summaries WHERE era = ? AND term = ?";
+        let Some(list) = value::<Vec<u8>>(&db, sql, (era, term))? else { return Ok(0) };
+        lists.extend((!list.is_empty()).then_some(list));
+    }
+    let mut lists: Vec<&[Posting]> = lists.iter().map(|list| list.as_chunks().0).collect();
+    lists.sort_by_key(|list| list.len());
+    let Some((rarest, others)) = lists.split_first() else { return Ok(u64::MAX) };
+    let in_all = rarest.iter().filter(|p| others.iter().all(|list| list.binary_search(p).is_ok()));
+    Ok(in_all.fold(0, |bits, [epoch, ..]| bits | 1 << (u64::from(*epoch) % ERA)))
+}
+
+/// What the summaries have told one search.
+#[derive(Debug, Default)]
+pub(crate) struct Sieve(BTreeMap<u64, u64>);
+
+impl Sieve {
+    /// False if no event of an indexed epoch has all terms.
+    pub(crate) fn passes(&mut self, archive: &Archive, epoch: u64, terms: &[i64]) -> Result<bool> {
+        let era = epoch / ERA;
+        let bits = match self.0.get(&era) {
+            Some(bits) => *bits,
+            None => epochs_with(&mut archive.reader(), era, terms)?,
+        };
+        self.0.insert(era, bits);
+        Ok(bits >> (epoch % ERA) & 1 == 1)
+    }
+}
+
+/// Drops a term that only a deleted block had.
+pub(crate) fn forget(db: &Connection, epoch: u64, term: i64) -> Result<()> {
+    let sql = "DELETE FROM summaries WHERE era = ? AND term = ? AND length(postings) = ?";
+    run(db, sql, (epoch / ERA, term, size_of::<Posting>())).map(drop)
+}
+
+/// Drops the summary of one era that has no indexed epoch left. False if there was none.
+pub(crate) fn expire(db: &Connection) -> Result<bool> {
+    let sql = "SELECT era FROM eras WHERE NOT EXISTS (
+        SELECT 1 FROM epochs WHERE is_indexed AND epoch >= era * ?1 AND epoch < (era + 1) * ?1) LIMIT 1";
+    let Some(era) = value::<u64>(db, sql, [ERA])? else { return Ok(false) };
+    run(db, "DELETE FROM summaries WHERE era = ?", [era])?;
+    run(db, "DELETE FROM eras WHERE era = ?", [era])?;
+    Ok(true)
+}
+
+/// The era to work on, and its next term. It begins with the newest one that is over.
+fn unfinished(db: &Connection) -> Result<Option<(u64, i64)>> {
+    let sql = "SELECT era, next_term FROM eras WHERE next_term IS NOT NULL LIMIT 1";
+    if let Some(begun) = rows(db, sql, [])?.pop() {
+        return Ok(Some(begun));
+    }
+    let sql = "SELECT epoch / ?1 FROM epochs WHERE is_indexed AND epoch < (SELECT max(epoch) FROM epochs) / ?1 * ?1
+        AND epoch / ?1 NOT IN (SELECT era FROM eras) ORDER BY epoch DESC LIMIT 1";
+    let Some(era) = value::<u64>(db, sql, [ERA])? else { return Ok(None) };
+    // Its epochs take no more blocks, even if all later ones expire.
+    run(db, "UPDATE epochs SET weight = ? WHERE epoch / ? = ?", (EPOCH_WEIGHT, ERA, era))?;
+    Ok(Some((era, i64::MIN)))
+}
+
+/// Adds the terms of an era from `from` on, as far as one step goes. Gives the last of them.
+fn step(db: &Connection, era: u64, from: i64) -> Result<i64> {
+    let (epochs, mut upto) = (era * ERA..(era + 1) * ERA, i64::MAX);
+    for epoch in epochs.clone() {
+        let sql =
+            "SELECT term FROM terms WHERE epoch = ? AND term >= ? ORDER BY term LIMIT 1 OFFSET ?";
+        upto = upto.min(value(db, sql, (epoch, from, STEP_ROWS))?.unwrap_or(i64::MAX));
+    }
+    let mut lists = BTreeMap::<i64, Vec<Posting>>::new();
+    for epoch in epochs {
+        let sql = "SELECT term, row, places FROM terms WHERE epoch = ? AND term BETWEEN ? AND ?";
+        for (term, row, places) in rows::<(i64, u64, Vec<u8>)>(db, sql, (epoch, from, upto))? {
+            let list = lists.entry(term).or_default();
+            if list.len() <= POSTINGS_MAX {
+                list.extend(places.into_iter().map(|place| posting(epoch, row, place)));
+            }
+        }
+    }
+    let mut add = db.prepare_cached("INSERT INTO summaries VALUES (?, ?, ?)")?;
+    for (term, mut list) in lists {
+        if list.len() > POSTINGS_MAX {
+            list.clear();
+        }
+        list.sort_unstable();
+        add.execute((era, term, list.as_flattened()))?;
+    }
+    Ok(upto)
+}
+
+impl Archive {
+    /// Takes one short step towards the summary of an era that is over. False if none is left.
+    pub fn summarize(&self) -> Result<bool> {
+        let mut db = self.writer.lock();
+        let db = db.transaction()?;
+        let Some((era, from)) = unfinished(&db)? else { return Ok(false) };
+        let next = step(&db, era, from)?.checked_add(1);
+        run(&db, "REPLACE INTO eras VALUES (?, ?)", (era, next))?;
+        db.commit()?;
+        Ok(true)
+    }
+}

@@ -1,0 +1,7 @@
+-- A summary follows from `terms`, and an older build passes over it. So these tables need no new format.
+-- `next_term` is the first term that the summary lacks; NULL: it is whole.
+CREATE TABLE IF NOT EXISTS eras (era INTEGER PRIMARY KEY, next_term INTEGER);
+-- `postings` has three bytes for each event, in ascending order. It is empty where a term is too common.
+CREATE TABLE IF NOT EXISTS summaries (
+    era INTEGER, term INTEGER, postings BLOB, PRIMARY KEY (era, term)
+) WITHOUT ROWID;
