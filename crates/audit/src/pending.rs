@@ -156,6 +156,6 @@ mod tests {
     #[test]
     fn the_phrases_never_change() {
         let hash = tidegate_authn::merkle::leaf([PHRASES]);
-        assert_eq!(crate::uuid(&hash), "HASH");
+        assert_eq!(crate::uuid(&hash), "bc21ce26-2679-b559-dbcc-544da8e362df");
     }
 }
