@@ -45,7 +45,7 @@ fn epochs_with(db: &mut Connection, era: u64, terms: &[i64]) -> Result<u64> {
     Ok(in_all.fold(0, |bits, [epoch, ..]| bits | 1 << (u64::from(*epoch) % ERA)))
 }
 
-/// What the summaries have told one search.
+/// For each era that a search has read, a bit for each epoch that may hold a match.
 #[derive(Debug, Default)]
 pub(crate) struct Sieve(BTreeMap<u64, u64>);
 

@@ -108,7 +108,7 @@ impl Overlay {
         self.logs.drain(..leaving.journals);
     }
 
-    /// What is here in a range of one tree, ascending, as far as `limit` rows of an answer can depend on it.
+    /// Gives the rows and removals in a range of one tree, ascending. It stops after `limit` rows.
     pub(crate) fn range(
         &self,
         tree: Tree,
@@ -121,7 +121,7 @@ impl Overlay {
             .collect();
         let (mut found, mut rows) = (Vec::new(), 0);
         while rows < limit {
-            // Of equal keys this is the first, which hides the older ones.
+            // If several layers have the key, the newest layer wins.
             let next = layers
                 .iter_mut()
                 .filter_map(|layer| layer.peek().copied())

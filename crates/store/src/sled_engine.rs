@@ -252,7 +252,7 @@ impl SledEngine {
     /// Appends to the journal what it lacks. When much is gathered, begins to hand it to the database.
     fn write_back(&self) -> Result<(), StoreError> {
         let writing = &mut *self.writing.lock();
-        // What is held back goes while the disk still has room for it.
+        // Sled gets the held rows while the disk still has room for them.
         let is_tight = self.available() < self.options.reserve_bytes.saturating_add(HOLDING_ROOM);
         let held = if is_tight { 0 } else { HELD_JOURNALS };
         let due = self.log(writing)? > self.gathered_max || writing.held.len() > held;

@@ -103,7 +103,7 @@ impl Rounds {
         round.retain(|waiting| !waiting.outcome.is_closed());
         let Some(deadline) = round.iter().map(|waiting| waiting.deadline).max() else { return };
         let _under_way = self.count(round.len());
-        // Whoever gets no outcome hears that it is unknown.
+        // A caller whose sender is dropped gets `Unknown`.
         let _in_time = timeout(deadline, write(&raft, round)).await;
     }
 }

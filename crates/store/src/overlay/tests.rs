@@ -127,7 +127,7 @@ fn a_log_that_is_purged_in_time_never_reaches_sled() {
             names.filter(|name| name.to_string_lossy().starts_with("journal")).count(),
             journals
         );
-        // What stays does reach it, and a start finds what has not.
+        // Unpurged rows reach sled later, and a start reads the rest from the journals.
         for n in 9..12 {
             sled.apply(&batch(Tree::Log, &[(n, 1)])).unwrap();
         }
