@@ -147,7 +147,7 @@ impl Unsealed {
     }
 }
 
-pub(crate) fn pack(message: &impl Message) -> Bytes {
+fn pack(message: &impl Message) -> Bytes {
     lz4_flex::compress_prepend_size(&message.encode_to_vec()).into()
 }
 

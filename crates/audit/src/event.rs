@@ -116,7 +116,7 @@ pub fn uuid(id: &[u8]) -> String {
 }
 
 /// The same without an allocation.
-pub(crate) fn with_uuid<T>(id: &[u8], read: impl FnOnce(&str) -> T) -> T {
+pub fn with_uuid<T>(id: &[u8], read: impl FnOnce(&str) -> T) -> T {
     const STARTS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
     let digit = |number: u8| number + if number < 10 { b'0' } else { b'a' - 10 };
     let (mut text, mut end) = ([b'-'; 36], 0);

@@ -29,10 +29,10 @@ mod pending;
 mod record;
 
 pub use block::{BadBlock, Block, Contents, DigestNote, Kind, Name, Opened, SinkStatus, Unsealed};
-pub use event::{Check, Event, Identity, cut, resource_type, uuid};
+pub use event::{Check, Event, Identity, cut, resource_type, uuid, with_uuid};
 pub use failures::{Failure, Failures};
 pub use filter::{Attribute, Filter, Index};
-pub use pending::{Pending, PendingRow};
+pub use pending::{Pending, PendingRow, PendingRows};
 pub use record::Found;
 
 /// Defines stored messages. Their tags never change.

@@ -1,14 +1,14 @@
 //! Events that are durable in a node's store before they are in its trail.
 
-use std::borrow::Cow;
-
 use bytes::Bytes;
-use prost::Message as _;
+use prost::{Message as _, encoding::encode_varint, length_delimiter_len};
 
 use crate::{BadBlock, Event, block, filter::id_term};
 
 /// Bytes of a row that holds several events.
 const ROW_BYTES: usize = 48 << 10;
+/// Bytes of a row from one step of a busy group.
+const USUAL_ROW_BYTES: usize = 16 << 10;
 /// Texts that many events have and no command has. Log entries point into them, so they never change.
 const PHRASES: &[u8] = b"UpdateAssumeRolePolicyCreateAccessKeyPermissionsBoundaryInstanceProfile\
     AttachGroupPolicyDetachRolePolicyDeleteUserPolicyPutUserPolicyAddUserToGroupCreatePolicyVersion\
@@ -51,22 +51,93 @@ crate::messages! {
     }
 }
 
-impl PendingRow {
-    /// Packs events into as many rows as they need.
-    pub fn pack(events: Vec<Pending>) -> Vec<Bytes> {
-        let (mut rest, mut rows) = (events.into_iter().peekable(), Vec::new());
-        while let Some(first) = rest.next() {
-            let mut bytes = first.encoded_len();
-            let mut events = vec![first];
-            while let Some(next) = rest.next_if(|next| bytes + next.encoded_len() < ROW_BYTES) {
-                bytes += next.encoded_len();
-                events.push(next);
-            }
-            rows.push(block::pack(&Self { events }));
+/// Gathers events into rows. A voter unpacks each event of its log straight into its row.
+#[derive(Debug, Default)]
+pub struct PendingRows {
+    full: Vec<Bytes>,
+    /// The last row, encoded and not packed yet.
+    open: Vec<u8>,
+    /// The phrases and the last command.
+    dictionary: Vec<u8>,
+}
+
+/// The key of a message's first field, if that has a length.
+const FIRST_FIELD: u8 = 10;
+
+impl PendingRows {
+    /// Begins an item with all fields of `rest`, and with an event of `size` bytes that must follow.
+    /// Gives the item's start.
+    fn begin(&mut self, rest: &Pending, size: usize) -> usize {
+        let length = rest.encoded_len() + 1 + length_delimiter_len(size) + size;
+        if self.open.len() + length >= ROW_BYTES {
+            self.close();
         }
-        rows
+        let start = self.open.len();
+        self.open.reserve(length.max(USUAL_ROW_BYTES.saturating_sub(start)));
+        self.open.push(FIRST_FIELD);
+        encode_varint(length as u64, &mut self.open);
+        rest.encode_raw(&mut self.open);
+        self.open.push(FIRST_FIELD);
+        encode_varint(size as u64, &mut self.open);
+        start
     }
 
+    fn close(&mut self) {
+        if !self.open.is_empty() {
+            self.full.push(lz4_flex::compress_prepend_size(&self.open).into());
+            self.open.clear();
+        }
+    }
+
+    /// Adds an encoded event. `rest` has the other fields.
+    pub fn add(&mut self, event: &[u8], rest: &Pending) {
+        self.begin(rest, event.len());
+        self.open.extend_from_slice(event);
+    }
+
+    /// Adds the event that a log entry carries, unless it has none, or one of more than `bytes_max`.
+    /// `rest` has the place and the refusal.
+    pub fn add_of_entry(
+        &mut self,
+        (entry, carried): (&[u8], Bytes),
+        bytes_max: usize,
+        rest: &mut Pending,
+    ) -> Option<()> {
+        let Pending { event, node, packed, command_bytes, has_phrases, .. } =
+            Pending::decode(carried).ok()?;
+        rest.node = node;
+        if packed.is_empty() {
+            return (1..=bytes_max).contains(&event.len()).then(|| self.add(&event, rest));
+        }
+        let command = entry.get(..usize::try_from(command_bytes).ok()?)?;
+        let sized = lz4_flex::block::uncompressed_size(&packed).ok();
+        let (size, packed) = sized.filter(|(size, _)| (1..=bytes_max).contains(size))?;
+        let start = self.begin(rest, size);
+        if self.dictionary.is_empty() {
+            self.dictionary.reserve(PHRASES.len() + 2 * command.len());
+            self.dictionary.extend_from_slice(PHRASES);
+        }
+        self.dictionary.truncate(PHRASES.len());
+        self.dictionary.extend_from_slice(command);
+        let dictionary = if has_phrases { &self.dictionary } else { command };
+        let at = self.open.len();
+        self.open.resize(at + size, 0);
+        let room = self.open.get_mut(at..)?;
+        if lz4_flex::block::decompress_into_with_dict(packed, room, dictionary).ok() != Some(size) {
+            self.open.truncate(start);
+            return None;
+        }
+        Some(())
+    }
+
+    /// The packed rows.
+    pub fn finish(mut self) -> Vec<Bytes> {
+        self.close();
+        self.full
+    }
+}
+
+impl PendingRow {
     /// The events of a row.
     pub fn unpack(row: &[u8]) -> Result<Vec<Pending>, BadBlock> {
         block::unpack::<Self>(row).map(|row| row.events)
@@ -82,34 +153,16 @@ struct Head {
     account: u64,
 }
 
-fn dictionary(command: &[u8], has_phrases: bool) -> Cow<'_, [u8]> {
-    if has_phrases { [PHRASES, command].concat().into() } else { command.into() }
-}
-
 impl Pending {
     /// Packs the event against its encoded command, which has the same caller and parameters.
     /// Voters of older builds can't read one that `has_phrases`.
     pub fn pack_against(&mut self, command: &[u8], has_phrases: bool) {
-        let dictionary = dictionary(command, has_phrases);
+        let dictionary = [if has_phrases { PHRASES } else { &[] }, command].concat();
         let packed = lz4_flex::block::compress_prepend_size_with_dict(&self.event, &dictionary);
         if packed.len() < self.event.len() {
             (self.event, self.packed) = (Bytes::new(), packed.into());
             (self.command_bytes, self.has_phrases) = (command.len() as u64, has_phrases);
         }
-    }
-
-    /// Reads what a log entry carries. `None`: it has no event, or one of more than `bytes_max`.
-    pub fn of_entry(entry: &[u8], carried: Bytes, bytes_max: usize) -> Option<Self> {
-        let Self { mut event, node, packed, command_bytes, has_phrases, .. } =
-            Self::decode(carried).ok()?;
-        if !packed.is_empty() {
-            let command = entry.get(..usize::try_from(command_bytes).ok()?)?;
-            let sized = lz4_flex::block::uncompressed_size(&packed).ok();
-            let (size, packed) = sized.filter(|(size, _)| *size <= bytes_max)?;
-            let dictionary = dictionary(command, has_phrases);
-            event = lz4_flex::block::decompress_with_dict(packed, size, &dictionary).ok()?.into();
-        }
-        (1..=bytes_max).contains(&event.len()).then(|| Self { event, node, ..Self::default() })
     }
 
     /// The event's entry in [`Index::ids`](crate::Index::ids); `None`: it can't be read.
@@ -144,13 +197,23 @@ mod tests {
         packed.pack_against(&command, false);
         phrased.pack_against(&command, true);
         assert!(packed.encoded_len().max(phrased.encoded_len()) < 40);
-        for form in [&plain, &packed, &phrased] {
+        let mut rows = PendingRows::default();
+        let mut add = |form: &Pending, command: &[u8], bytes_max| {
             let carried = Bytes::from(form.encode_to_vec());
-            let entry = [&command[..], &carried].concat();
-            assert_eq!(Pending::of_entry(&entry, carried.clone(), 256).as_ref(), Some(&plain));
-            assert_eq!(Pending::of_entry(&entry, carried, 255), None);
+            let entry = [command, &carried].concat();
+            rows.add_of_entry((&entry, carried), bytes_max, &mut Pending::default()).is_some()
+        };
+        // So many fill several rows.
+        for form in [&plain, &packed, &phrased].repeat(200) {
+            assert!(add(form, &command, 256) && !add(form, &command, 255));
+            let cut = Pending { packed: phrased.packed.slice(..8), ..phrased.clone() };
+            let long = Pending { packed: [&[1], &cut.packed[1..]].concat().into(), ..cut.clone() };
+            assert!(!add(&cut, &command, 300) && !add(&long, &command, 300));
+            assert!(!add(&packed, &[], 256) && !add(&Pending::default(), &command, 256));
         }
-        assert_eq!(Pending::of_entry(&[], packed.encode_to_vec().into(), 256), None);
+        let rows = rows.finish();
+        let events: Vec<_> = rows.iter().flat_map(|row| PendingRow::unpack(row).unwrap()).collect();
+        assert_eq!((rows.len(), events), (4, vec![plain; 600]));
     }
 
     #[test]

@@ -12,7 +12,7 @@ use std::{
 
 use bytes::Bytes;
 use http::{
-    HeaderMap, HeaderValue,
+    HeaderMap, HeaderName, HeaderValue,
     header::{AUTHORIZATION, HOST, USER_AGENT},
     request::Parts,
 };
@@ -22,7 +22,7 @@ use serde_json::{Map, Value};
 use tidegate_audit::{
     Event, Failure, Identity, Pending, alarms, cut,
     members::{self, Sieve},
-    uuid,
+    uuid, with_uuid,
 };
 use tidegate_authn::merkle;
 use tidegate_consensus::ENTRY_MAX;
@@ -39,11 +39,13 @@ use super::{check_writable, facts, now, operator, pending, unrecorded};
 use crate::{carrying, core::Core, dial::PeerIdentity, operations, upgrade};
 
 /// The header of an answer that names its event.
-const EVENT_ID: &str = "x-tidegate-event-id";
+static EVENT_ID: HeaderName = HeaderName::from_static("x-tidegate-event-id");
 /// A voter takes a carrier's time if it is this near to its own, in milliseconds.
 const CARRIED_MILLIS: u64 = 60_000;
 /// A call waits so many times, each this long, for room in the backlog.
 const CROWDED: (u32, Duration) = (100, Duration::from_millis(10));
+/// Most events take no more bytes in a log entry.
+const USUAL_PACKED_BYTES: usize = 256;
 /// The code of a call whose client has hung up.
 const CANCELED: &str = "RequestCanceled";
 
@@ -70,6 +72,8 @@ struct Draft {
     /// True once a log entry carries the event.
     is_ordered: bool,
     gives_secret: bool,
+    /// True if the call only asks whether it would succeed.
+    is_dry: bool,
     /// True once the event is recorded, or is another node's to record.
     is_over: bool,
 }
@@ -129,6 +133,7 @@ pub(crate) fn request(read: impl FnOnce(&mut Sieve) -> Members) {
     with(|draft| {
         draft.request = read(&mut draft.sieve);
         draft.event.request = members::written(&draft.request);
+        draft.is_dry = draft.request.contains_key("validateOnly");
     });
 }
 
@@ -180,7 +185,8 @@ pub(crate) fn entry(
     group: GroupId,
     envelope: &Envelope,
 ) -> Result<Bytes, ServiceError> {
-    let bytes = envelope.to_bytes();
+    let mut bytes = Vec::with_capacity(envelope.encoded_len() + USUAL_PACKED_BYTES);
+    envelope.encode_raw(&mut bytes);
     // A recovery must go through. The others are steps around the call's own change.
     if matches!(
         envelope.command,
@@ -191,7 +197,7 @@ pub(crate) fn entry(
                 | Command::SignIn(_)
         )
     ) {
-        return Ok(bytes);
+        return Ok(bytes.into());
     }
     check_writable(core)?;
     let event = with(|draft| {
@@ -204,7 +210,7 @@ pub(crate) fn entry(
         draft.is_ordered = event.is_some();
         event
     });
-    let Some(event) = event.flatten() else { return Ok(bytes) };
+    let Some(event) = event.flatten() else { return Ok(bytes.into()) };
     let mut pending = Pending { event, node: core.me.0, ..Pending::default() };
     let version = upgrade::version_of(&core.views.load(), group);
     if version >= PACKED_EVENTS {
@@ -212,7 +218,8 @@ pub(crate) fn entry(
     }
     let audit = pending.encode_to_vec().into();
     // Protobuf reads two messages in a row as one.
-    Ok([bytes, Envelope { audit, ..Envelope::default() }.to_bytes()].concat().into())
+    Envelope { audit, ..Envelope::default() }.encode_raw(&mut bytes);
+    Ok(bytes.into())
 }
 
 /// Gives a call its event id and time at the first door. They go along when it is carried.
@@ -252,18 +259,23 @@ pub(crate) fn count(core: &Core, address: &str, access_key: &str, code: Code) {
 /// The key id that a request names, proven or not.
 pub(crate) fn named_key(parts: &Parts) -> &str {
     let header = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-    let credential = header.or(parts.uri.query()).and_then(|text| text.split_once("Credential="));
-    credential.and_then(|(_, rest)| rest.split(['/', '%']).next()).unwrap_or_default()
+    // A search takes long to prepare, and clients put it in one place.
+    let usual = header.and_then(|text| text.strip_prefix("AWS4-HMAC-SHA256 Credential="));
+    let other = || Some(header.or(parts.uri.query())?.split_once("Credential=")?.1);
+    usual.or_else(other).and_then(|rest| rest.split(['/', '%']).next()).unwrap_or_default()
 }
 
 impl Draft {
     /// Derives resources, the other account and the facts for alarms from what is known by now.
     fn describe(&mut self, core: &Core, succeeds: bool) {
         let event = &mut self.event;
-        facts::add_resources(event, self.state.as_deref(), &self.request);
+        // An ordered event has those of its request already.
+        if !self.is_ordered {
+            facts::add_resources(event, self.state.as_deref(), &self.request);
+        }
         facts::add_resources(event, None, &self.response);
         event.shared_with =
-            facts::other_account(event, [&self.request, &self.response], operator(core))
+            facts::other_account(event, [&self.request, &self.response], || operator(core))
                 .unwrap_or(0);
         let is_open = succeeds && !event.facts.contains_key(alarms::ADMINISTRATOR);
         if let Some(before) = self.state.as_ref().filter(|_| is_open) {
@@ -317,25 +329,26 @@ impl<'c> Call<'c> {
         let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
         let text = |name| cut(&String::from_utf8_lossy(header(name)));
         let authorization = header(AUTHORIZATION);
-        let Arrival { event_id, time, tls } = parts.extensions.get().cloned().unwrap_or_default();
+        let none = Arrival::default();
+        let Arrival { event_id, time, tls } = parts.extensions.get().unwrap_or(&none);
         let id = if event_id.is_empty() || authorization.is_empty() {
             operations::draw(core).to_vec().into()
         } else if carrying::is_brought() {
             // A carrier can't give one call the id of another.
             merkle::leaf([&event_id[..], authorization]).into_iter().take(16).collect()
         } else {
-            event_id
+            event_id.clone()
         };
         let now = now(core);
         let event = Event {
             id,
-            time: if time.abs_diff(now) < CARRIED_MILLIS { time } else { now },
+            time: if time.abs_diff(now) < CARRIED_MILLIS { *time } else { now },
             region: region.to_owned(),
             identity: Identity { access_key: cut(named_key(parts)), ..Identity::default() },
             address: address.map(|address| address.to_string()).unwrap_or_default(),
             user_agent: text(USER_AGENT),
             request_id: request_id.to_owned(),
-            tls: cut(&tls),
+            tls: cut(tls),
             host: parts.uri.authority().map_or_else(|| text(HOST), |host| cut(host.as_str())),
             ..Event::default()
         };
@@ -376,7 +389,7 @@ impl<'c> Call<'c> {
         if draft.is_over || draft.event.account == 0 {
             return None;
         }
-        let is_dry = succeeded && draft.request.contains_key("validateOnly");
+        let is_dry = succeeded && draft.is_dry;
         draft.describe(self.core, succeeded && !is_dry);
         match refusal {
             Some(refusal) => {
@@ -413,10 +426,9 @@ impl<'c> Call<'c> {
             draft.is_over = true;
             (core::mem::take(&mut draft.event), draft.is_ordered)
         };
-        answer.extend(
-            HeaderValue::try_from(uuid(&event.id))
-                .map(|id| (http::HeaderName::from_static(EVENT_ID), id)),
-        );
+        if let Ok(id) = with_uuid(&event.id, HeaderValue::from_str) {
+            answer.insert(&EVENT_ID, id);
+        }
         let outcome = if is_durable { Box::pin(make_durable(core, &event)).await } else { Ok(()) };
         if let Err(error) = &outcome {
             event.fail("ServiceUnavailable", &error.message);

@@ -1,5 +1,7 @@
 //! Derives the parts of an event from callers, requests and decisions.
 
+use core::fmt::Write as _;
+
 use serde_json::{Value, json};
 use tidegate_audit::{Check, Event, Identity, alarms, cut, resource_type};
 use tidegate_model::{AccountState, EntityKind, Subject};
@@ -99,7 +101,10 @@ pub(super) fn quiet_days(core: &Core, caller: &Caller) -> Option<u64> {
 }
 
 fn statement(policy: &dyn core::fmt::Display, index: usize, sid: &str) -> String {
-    format!("{policy}, statement {} {sid:.128}", index + 1).trim_end().to_owned()
+    let mut text = String::with_capacity(128);
+    let _never_fails = write!(text, "{policy}, statement {} {sid:.128}", index + 1);
+    text.truncate(text.trim_end().len());
+    text
 }
 
 pub(super) fn check(action: &str, resource: &str, decision: &Decision) -> Check {
@@ -142,7 +147,7 @@ pub(super) fn add_resources(event: &mut Event, account: Option<&AccountState>, m
 pub(super) fn other_account(
     event: &Event,
     [request, response]: [&Members; 2],
-    operator: u64,
+    operator: impl FnOnce() -> u64,
 ) -> Option<u64> {
     let other = |text: &str| {
         text.split(':')
@@ -163,7 +168,7 @@ pub(super) fn other_account(
             "roleArn"
         }));
     }
-    if event.account != operator || event.service != "tidegate" && event.service != "cloudtrail" {
+    if event.service != "tidegate" && event.service != "cloudtrail" || event.account != operator() {
         return None;
     }
     let made = response.get("account").and_then(|account| account.get("id"));

@@ -4,12 +4,12 @@
 //! The node that was called signs the whole event, with the answer. If that has not arrived after some
 //! seconds, a voter signs its own copy. Events of credentials wait here at the called node alone.
 
-use core::ops::Bound;
+use core::{fmt::Write as _, ops::Bound};
 use std::time::Duration;
 
 use bytes::Bytes;
 use prost::Message as _;
-use tidegate_audit::{Event, Kind, Pending, PendingRow};
+use tidegate_audit::{Event, Kind, Pending, PendingRow, PendingRows};
 use tidegate_model::{Outcome, command::OutcomeResult};
 use tidegate_policy::AccountId;
 use tidegate_query::Refusal;
@@ -32,9 +32,9 @@ const USUAL_MILLIS: u64 = 2_000;
 /// others see its copy and sign none.
 const PATIENCE: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(3));
 
-fn put(batch: &mut Batch, time: u64, name: &[u8], events: Vec<Pending>) -> Vec<Bytes> {
+fn put(batch: &mut Batch, time: u64, name: &[u8], rows: PendingRows) -> Vec<Bytes> {
     let mut keys = Vec::new();
-    for (number, row) in (0_u32..).zip(PendingRow::pack(events)) {
+    for (number, row) in (0_u32..).zip(rows.finish()) {
         let key = NodeStore::group_key(
             NO_GROUP,
             &[&time.to_be_bytes(), name, &number.to_be_bytes()].concat(),
@@ -47,21 +47,24 @@ fn put(batch: &mut Batch, time: u64, name: &[u8], events: Vec<Pending>) -> Vec<B
 
 /// The events of one step of a group's machine.
 #[derive(Debug, Default)]
-pub(crate) struct Applying(Vec<Pending>);
+pub(crate) struct Applying {
+    rows: PendingRows,
+    /// The place of the last event. It names the rows.
+    place: String,
+}
 
 impl Applying {
     /// Adds the event that an entry carries, with the entry's outcome.
     pub(crate) fn add(
         &mut self,
-        (entry, carried): (&[u8], Bytes),
+        carried: (&[u8], Bytes),
         (group, index): (GroupId, u64),
         outcome: &Outcome,
     ) {
-        let Some(mut pending) = Pending::of_entry(entry, carried, tidegate_consensus::ENTRY_MAX)
-        else {
+        if carried.1.is_empty() {
             return;
-        };
-        pending.place = format!("{group}:{index}");
+        }
+        let mut rest = Pending::default();
         if let Some(OutcomeResult::Rejection(rejection)) = &outcome.result {
             let error = ServiceError::from(rejection.clone());
             // The account is being moved, and the call goes on at its next group.
@@ -69,16 +72,19 @@ impl Applying {
                 return;
             }
             let refusal = Refusal::from(error);
-            refusal.code.row().0.clone_into(&mut pending.error_code);
-            pending.error_message = tidegate_audit::cut(&refusal.message);
+            refusal.code.row().0.clone_into(&mut rest.error_code);
+            rest.error_message = tidegate_audit::cut(&refusal.message);
         }
-        self.0.push(pending);
+        rest.place = core::mem::take(&mut self.place);
+        rest.place.clear();
+        let _never_fails = write!(rest.place, "{group}:{index}");
+        self.rows.add_of_entry(carried, tidegate_consensus::ENTRY_MAX, &mut rest);
+        self.place = rest.place;
     }
 
     /// Writes them into the batch of their outcomes. `now` is this node's time; no state sees it.
     pub(crate) fn write(self, batch: &mut Batch, now: u64) {
-        let name = self.0.first().map(|first| first.place.clone()).unwrap_or_default();
-        put(batch, now, name.as_bytes(), self.0);
+        put(batch, now, self.place.as_bytes(), self.rows);
     }
 }
 
@@ -86,8 +92,9 @@ impl Applying {
 pub(super) async fn keep(core: &Core, event: &Event) -> Result<(), ServiceError> {
     let encoded = event.fitted(EVENT_BYTES_MAX).ok_or_else(|| internal("an event is too long"))?;
     let (mut batch, mut undo) = (Batch::default(), Batch::default());
-    let pending = Pending { event: encoded, node: core.me.0, ..Pending::default() };
-    for key in put(&mut batch, now(core), &event.id, vec![pending]) {
+    let mut rows = PendingRows::default();
+    rows.add(&encoded, &Pending { node: core.me.0, ..Pending::default() });
+    for key in put(&mut batch, now(core), &event.id, rows) {
         undo.delete(Tree::Local, key);
     }
     let engine = core.store.engine();

@@ -25,6 +25,7 @@ use crate::audit::{
 #[derive(Debug)]
 pub(super) struct Method {
     descriptor: MethodDescriptor,
+    name: String,
     service: &'static str,
     /// True if its record may have `responseElements`.
     keeps_answer: bool,
@@ -65,7 +66,8 @@ static METHODS: LazyLock<BTreeMap<String, Method>> = LazyLock::new(|| {
             let keeps_answer = facts::keeps_answer(descriptor.name())
                 && descriptor.output().fields().any(|field| is_member(&field));
             let (service, texts) = (of_aws.map_or(own, Service::scope), texts(&descriptor.input()));
-            all.insert(path, Method { descriptor, service, keeps_answer, texts });
+            let name = descriptor.name().to_owned();
+            all.insert(path, Method { descriptor, name, service, keeps_answer, texts });
         }
     }
     all
@@ -81,7 +83,7 @@ impl Method {
     pub(super) fn named(path: &str) -> Option<&'static Self> {
         let method = METHODS.get(path);
         let (service, name) =
-            method.map_or(("tidegate", "UnknownOperation"), |m| (m.service, m.descriptor.name()));
+            method.map_or(("tidegate", "UnknownOperation"), |m| (m.service, &*m.name));
         call::name(service, name);
         method
     }

@@ -23,13 +23,10 @@ const TRIES: usize = 100;
 pub(crate) fn free_ports(count: usize) -> io::Result<Vec<u16>> {
     let ports = candidates(fs::read_to_string(OUTGOING).ok().as_deref());
     let mut listeners = Vec::with_capacity(count);
-    for _ in 0..count.saturating_mul(TRIES) {
-        if listeners.len() == count {
-            break;
-        }
-        let port = rand::rng().random_range(ports.clone());
-        listeners.extend(TcpListener::bind(("127.0.0.1", port)));
-    }
+    // Two clusters that draw at one time share a port in 3 % of the cases if their ports are scattered.
+    let first = rand::rng().random_range(ports.clone());
+    let row = (first..ports.end).chain(ports.start..first).take(count.saturating_mul(TRIES));
+    listeners.extend(row.flat_map(|port| TcpListener::bind(("127.0.0.1", port))).take(count));
     while listeners.len() < count {
         listeners.push(TcpListener::bind("127.0.0.1:0")?);
     }
