@@ -260,6 +260,46 @@ class Story:
         for finding, file in (("MISSING ", digests[-2]), ("CHANGED ", digests[0]), ("UNLISTED", planted)):
             assert f"{finding} {file.relative_to(copy)}" in said, said
 
+    def saved_keys_verify_the_files_without_a_node(self) -> None:
+        keys, copy = self.stage.folder / "keys.json", self.stage.folder / "saved"
+        env = self.stage.environment(self.ada, AWS_ENDPOINT_URL_S3=self.store)
+        keys.write_text(aws(env, "cloudtrail", "list-public-keys", "--output", "json"))
+        env |= {"TIDEGATE_PROFILE": "none.toml", "AWS_ENDPOINT_URL": self.store}
+
+        def verify(code: int, place=copy, keys=keys, account: str = OPERATOR) -> str:
+            said = self.stage.tidegate("audit", "verify", place, "--public-keys", keys, "--account", account, code=code, env=env)
+            return said.stdout + said.stderr
+
+        assert verify(0, "s3://audit/prod").startswith("valid")
+        files, pattern = self.stage.folder / "files", f"AWSLogs/{OPERATOR}/CloudTrail-Digest/**/*.gz"
+        until("seven digests", lambda: len(list(files.glob(pattern))) >= 7)
+        shutil.copytree(files, copy, ignore=shutil.ignore_patterns("*.part"))
+        digests = sorted(copy.glob(pattern))
+        signature = lambda digest: digest.with_name(digest.name + ".signature")
+        # The copy may have come between a digest and its signature.
+        for file in (digests[-1], signature(digests.pop())):
+            file.unlink(missing_ok=True)
+        # The next digest vouches for one that has lost its signature.
+        signature(digests[1]).unlink()
+        said = verify(0)
+        assert said.startswith(f"valid: {len(digests)} digests") and "missing end" in said, said
+        wrong = self.stage.folder / "wrong.json"
+        wrong.write_text('{"PublicKeyList": [{"Value": "AAAA"}]}')
+        assert "none of these keys" in verify(5, keys=wrong)
+        assert "has no keys" in verify(64, keys=signature(digests[0]))
+        assert "no digest" in verify(1, account="77")
+        log = copy / json.loads(gzip.decompress(digests[0].read_bytes()))["logFiles"][0]["s3Object"]
+        replayed = digests[-1].with_name(digests[-1].name.replace("Z.json", "9Z.json"))
+        shutil.copy(digests[-2], replayed)
+        shutil.copy(signature(digests[-2]), signature(replayed))
+        for file in (log, digests[1], digests[-1]):
+            file.write_bytes(gzip.compress(gzip.decompress(file.read_bytes()) + b" "))
+        digests[3].unlink()
+        said = verify(5)
+        findings = {log: "CHANGED ", digests[1]: "CHANGED ", digests[3]: "MISSING ", digests[-1]: "UNSIGNED", replayed: "UNSIGNED"}
+        for file, finding in findings.items():
+            assert f"{finding} {file.relative_to(copy)}" in said, said
+
     def each_rule_has_raised_its_alarm(self) -> None:
         self.stage.tidegate("quarantine", "add", f"arn:aws:iam::{OPERATOR}:user/bob", "--reason", "curious")
         self.stage.tidegate("cluster", "set-clock", "--advance", "91days", "--wait")

@@ -5,7 +5,7 @@ use std::io::{self, Read as _, Write as _};
 use flate2::{Compression, bufread::GzDecoder, write::GzEncoder};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
-use tidegate_authn::{SigningError, TokenKey, payload_hash};
+use tidegate_authn::{SigningError, TokenKey, payload_hash, verify_rsa};
 use tidegate_policy::UnixMillis;
 
 use crate::Found;
@@ -108,6 +108,11 @@ pub fn gunzip(mut bytes: &[u8]) -> Option<Vec<u8>> {
     bytes.is_empty().then_some(plain)
 }
 
+/// The text that a digest's signature covers.
+fn covered(end: &str, place: &str, text: &[u8], previous: Option<&str>) -> String {
+    [end, place, &payload_hash(text), previous.unwrap_or("null")].join("\n")
+}
+
 fn sign(
     key: &TokenKey,
     end: &str,
@@ -115,8 +120,45 @@ fn sign(
     text: &str,
     previous: Option<&str>,
 ) -> Result<String, SigningError> {
-    let lines = [end, place, &payload_hash(text.as_bytes()), previous.unwrap_or("null")];
-    key.sign_bytes(lines.join("\n").as_bytes()).map(hex::encode)
+    key.sign_bytes(covered(end, place, text.as_bytes(), previous).as_bytes()).map(hex::encode)
+}
+
+/// A digest file, as far as a reader needs it. Times are those of RFC 3339.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct DigestFile {
+    /// The start of its period. The digest before ends there.
+    pub digest_start_time: String,
+    /// The end of its period.
+    pub digest_end_time: String,
+    digest_s3_bucket: String,
+    digest_s3_object: String,
+    /// The key of the digest before; `None`: the chain begins here.
+    pub previous_digest_s3_object: Option<String>,
+    /// Its hash.
+    pub previous_digest_hash_value: Option<String>,
+    previous_digest_signature: Option<String>,
+    /// The log files of the period.
+    pub log_files: Vec<LogFile>,
+}
+
+impl DigestFile {
+    /// True if the owner of the public key has signed `text`, which is this digest, for this path.
+    /// The path begins with `AWSLogs`, and the signature is in hexadecimal.
+    pub fn is_signed_by(
+        &self,
+        public_key: &[u8],
+        path: &str,
+        text: &[u8],
+        signature: &str,
+    ) -> bool {
+        let place = format!("{}/{}", self.digest_s3_bucket, self.digest_s3_object);
+        let previous = self.previous_digest_signature.as_deref();
+        let message = covered(&self.digest_end_time, &place, text, previous);
+        below_prefix(&self.digest_s3_object) == path
+            && hex::decode(signature.trim())
+                .is_ok_and(|signature| verify_rsa(public_key, message.as_bytes(), &signature))
+    }
 }
 
 impl Layout<'_> {
@@ -237,7 +279,16 @@ mod tests {
                 text,
                 theirs["previousDigestSignature"].as_str(),
             );
-            assert_eq!(signed.unwrap(), case["x-amz-meta-signature"]);
+            let signature = signed.unwrap();
+            assert_eq!(signature, case["x-amz-meta-signature"]);
+            let read: DigestFile = serde_json::from_str(text).unwrap();
+            let holds = |key: &[u8], path: &str, text: &str| {
+                read.is_signed_by(key, path, text.as_bytes(), &signature)
+            };
+            assert!(holds(key.public_key(), &file.key, text));
+            assert!(!holds(&key.public_key()[1..], &file.key, text));
+            assert!(!holds(key.public_key(), &file.key.replace("main", "moved"), text));
+            assert!(!holds(key.public_key(), &file.key, &format!("{text} ")));
         }
     }
 

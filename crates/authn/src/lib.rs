@@ -38,7 +38,7 @@ pub use oidc::{
     CLOCK_SKEW_SECONDS, CheckedToken, Discovery, IdentityToken, KeyShelf, KeyStep, KeyTimes,
     OidcError, certificate_thumbprint,
 };
-pub use outbound::{SIGNING_ALGORITHMS, SigningError, TokenKey};
+pub use outbound::{SIGNING_ALGORITHMS, SigningError, TokenKey, verify_rsa};
 pub use password::{PasswordError, hash_password, verify_password};
 pub use qr_code::{QrCodeError, qr_code_png};
 pub use recovery_key::{

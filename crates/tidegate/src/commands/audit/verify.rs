@@ -1,16 +1,20 @@
 //! `tidegate audit verify`: holds the files of a sink against the hashes that the nodes keep.
 //!
 //! It trusts no signature in the sink: a thief of the key could have made it. And it asks every node of
-//! the profile, so that the node that wrote the digests can't take one back.
+//! the profile, so that the node that wrote the digests can't take one back. Where the nodes are
+//! gone, [`signed`] goes by the signatures after all.
+
+mod signed;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    path::PathBuf,
     process::ExitCode,
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
-use serde::{Deserialize, Serialize};
-use tidegate_audit::files::{LogFile, below_prefix, gunzip, minute};
+use serde::Serialize;
+use tidegate_audit::files::{DigestFile, below_prefix, gunzip, minute};
 use tidegate_authn::payload_hash;
 use tidegate_client::Retries;
 use tidegate_proto::audit::v1::{Digest, ListDigestsRequest, ListDigestsResponse};
@@ -49,6 +53,9 @@ pub(crate) struct Args {
     /// The first time: 30d, or a date. At most the days that the nodes keep.
     #[arg(long, value_name = "TIME", default_value = "365d", value_parser = super::moment)]
     since: SystemTime,
+    /// Goes by signatures and asks no node, for a cluster that is lost or restored. FILE has the output of `aws cloudtrail list-public-keys`. May be repeated.
+    #[arg(long, value_name = "FILE")]
+    public_keys: Vec<PathBuf>,
 }
 
 #[derive(Debug, Default, Serialize)]
@@ -63,12 +70,6 @@ struct Report {
     witnesses: BTreeSet<String>,
     without_witness: usize,
     findings: Vec<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(rename_all = "camelCase")]
-struct DigestFile {
-    log_files: Vec<LogFile>,
 }
 
 /// The digests of one node, and the time since which it keeps them.
@@ -155,16 +156,16 @@ async fn gather(
             String::from_iter(nodes)
         ));
     }
-    let all: Vec<Digest> = confirmed.into_iter().map(|(digest, _)| digest).collect();
-    let sinks: BTreeSet<&str> = all.iter().map(|digest| &*digest.sink_name).collect();
+    Ok(confirmed.into_iter().map(|(digest, _)| digest).collect())
+}
+
+fn check_one_sink(digests: &[Digest]) -> Result<(), Usage> {
+    let sinks: BTreeSet<&str> = digests.iter().map(|digest| &*digest.sink_name).collect();
     if sinks.len() > 1 {
-        return Err(Usage(format!(
-            "name the sink with --sink: {}",
-            Vec::from_iter(sinks).join(" or ")
-        ))
-        .into());
+        let names = Vec::from_iter(sinks).join(" or ");
+        return Err(Usage(format!("name the sink with --sink: {names}")));
     }
-    Ok(all)
+    Ok(())
 }
 
 /// The files of the sink, and those that a digest has accounted for.
@@ -211,7 +212,16 @@ fn minute_of(time: SystemTime) -> String {
 
 pub(super) async fn run(mut args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
     let mut report = Report::default();
-    let digests = gather(&mut args, globals, &mut report).await?;
+    let (digests, unsigned) = if args.public_keys.is_empty() {
+        (gather(&mut args, globals, &mut report).await?, BTreeSet::new())
+    } else {
+        signed::gather(&args).await?
+    };
+    check_one_sink(&digests)?;
+    report.findings.extend(unsigned.iter().map(|key| format!("UNSIGNED {key}")));
+    if digests.is_empty() && !unsigned.is_empty() {
+        return report.tell(globals);
+    }
     let last =
         digests.iter().filter(|d| end_of(d) < SystemTime::now() + LATELY).max_by_key(|d| end_of(d));
     let last = last
@@ -219,7 +229,7 @@ pub(super) async fn run(mut args: Args, globals: &Globals) -> Result<ExitCode, F
     let end = last.end_time.unwrap_or_default();
     let folder = last.key.split('/').take(2).collect::<Vec<_>>().join("/");
     let there = args.place.below(&folder).await?.into_iter().collect();
-    let mut files = Files { place: &args.place, there, listed: BTreeSet::new() };
+    let mut files = Files { place: &args.place, there, listed: unsigned };
     for digest in &digests {
         report.witnesses.extend(digest.witnesses.iter().cloned());
         report.without_witness += usize::from(digest.witnesses.is_empty());
@@ -247,17 +257,24 @@ pub(super) async fn run(mut args: Args, globals: &Globals) -> Result<ExitCode, F
         }
     }
     report.until = end.to_string();
-    if !for_programs(globals.output, &serde_json::to_value(&report)?)? {
-        print(&plain(&report.for_people()))?;
-    }
-    Ok(if report.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(code::BROKEN) })
+    report.tell(globals)
 }
 
 impl Report {
+    fn tell(&self, globals: &Globals) -> Result<ExitCode, Failure> {
+        if !for_programs(globals.output, &serde_json::to_value(self)?)? {
+            print(&plain(&self.for_people()))?;
+        }
+        Ok(if self.findings.is_empty() { ExitCode::SUCCESS } else { ExitCode::from(code::BROKEN) })
+    }
+
     fn for_people(&self) -> String {
         let Self { digests, log_files, until, not_covered, without_witness, .. } = self;
         let verdict = if self.findings.is_empty() { "valid" } else { "NOT VALID" };
         let mut lines = self.findings.clone();
+        if until.is_empty() {
+            return lines.join("\n") + "\nNOT VALID: none of these keys has signed a digest here\n";
+        }
         lines.push(format!("{verdict}: {digests} digests and {log_files} log files are as they were written, up to {until}"));
         if *digests == 0 {
             lines.push("is this the place that holds the folder AWSLogs?".to_owned());
@@ -268,7 +285,9 @@ impl Report {
                 self.witnesses.iter().cloned().collect::<Vec<_>>().join(", ")
             ));
         }
-        if *without_witness > 0 {
+        if self.asked.is_empty() {
+            lines.push("signatures alone don't show a missing end, nor a history that a stolen key has signed anew".to_owned());
+        } else if *without_witness > 0 {
             lines.push(format!(
                 "no asked node of another region has countersigned {without_witness} of the digests"
             ));

@@ -11,7 +11,8 @@ use std::{
 
 use futures::StreamExt as _;
 use object_store::{
-    ObjectStore, ObjectStoreExt as _, WriteMultipart, aws::AmazonS3Builder, path::Path as Key,
+    Attribute, ObjectStore, ObjectStoreExt as _, WriteMultipart, aws::AmazonS3Builder,
+    path::Path as Key,
 };
 use tempfile::NamedTempFile;
 
@@ -203,6 +204,22 @@ impl Place {
                 Ok(bytes.await.map_err(|e| format!("`{path}` can't be read: {}", why(&e)))?.into())
             }
         }
+    }
+
+    /// Reads a digest of the audit trail, and the signature that a sink has put beside it.
+    pub(crate) async fn read_signed(
+        &self,
+        path: &str,
+    ) -> Result<(Vec<u8>, Option<String>), Failure> {
+        let Self::Bucket { store, prefix, .. } = self else {
+            let signature = self.read(&format!("{path}.signature")).await.ok();
+            return Ok((self.read(path).await?, signature.and_then(|s| String::from_utf8(s).ok())));
+        };
+        let cannot = |e| format!("`{path}` can't be read: {}", why(&e));
+        let object = store.get(&Key::from(format!("{prefix}/{path}"))).await.map_err(cannot)?;
+        let signature = object.attributes.get(&Attribute::Metadata("signature".into()));
+        let signature = signature.map(|value| value.as_ref().to_owned());
+        Ok((object.bytes().await.map_err(cannot)?.into(), signature))
     }
 
     /// Deletes a backup.
