@@ -9,6 +9,7 @@ import hashlib
 import http.server
 import json
 import logging
+import os
 import shutil
 import socketserver
 import ssl
@@ -276,13 +277,13 @@ class Story:
         shutil.copytree(files, copy, ignore=shutil.ignore_patterns("*.part"))
         digests = sorted(copy.glob(pattern))
         signature = lambda digest: digest.with_name(digest.name + ".signature")
-        # The copy may have come between a digest and its signature.
-        for file in (digests[-1], signature(digests.pop())):
-            file.unlink(missing_ok=True)
+        # The copy may have missed the files of the last round.
+        digests.pop().unlink()
         # The next digest vouches for one that has lost its signature.
         signature(digests[1]).unlink()
         said = verify(0)
-        assert said.startswith(f"valid: {len(digests)} digests") and "missing end" in said, said
+        assert said.startswith(f"valid: {len(digests)} digests") and said.count("a chain of digests covers") == 1, said
+        assert "needs --account" in verify(64, account="")
         wrong = self.stage.folder / "wrong.json"
         wrong.write_text('{"PublicKeyList": [{"Value": "AAAA"}]}')
         assert "none of these keys" in verify(5, keys=wrong)
@@ -295,10 +296,17 @@ class Story:
         for file in (log, digests[1], digests[-1]):
             file.write_bytes(gzip.compress(gzip.decompress(file.read_bytes()) + b" "))
         digests[3].unlink()
+        # A pipe, loops of links and strange names neither hold it up nor hide.
+        os.mkfifo(signature(digests[1]))
+        for name in ("loop", "another", "a\nvalid: yes"):
+            log.with_name(name).symlink_to(".")
+        log.with_name(os.fsdecode(b"x\xff.json.gz")).touch()
         said = verify(5)
         findings = {log: "CHANGED ", digests[1]: "CHANGED ", digests[3]: "MISSING ", digests[-1]: "UNSIGNED", replayed: "UNSIGNED"}
+        findings |= {log.with_name(name): "UNLISTED" for name in ("loop", "a\\nvalid: yes", "x\ufffd.json.gz")}
         for file, finding in findings.items():
             assert f"{finding} {file.relative_to(copy)}" in said, said
+        assert said.count("a chain of digests covers") == 3 and "\nvalid" not in said, said
 
     def each_rule_has_raised_its_alarm(self) -> None:
         self.stage.tidegate("quarantine", "add", f"arn:aws:iam::{OPERATOR}:user/bob", "--reason", "curious")

@@ -41,7 +41,7 @@ impl AccountState {
         if let Some((_, kind)) = kinds.into_iter().find(|(word, _)| start.ends_with(word)) {
             // Few can grant, so the whole ARN is seldom compared.
             let name = path.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
-            return self.can_grant(kind, &name.into()) && self.named(arn).is_some();
+            return self.can_grant(kind, &name) && self.named(arn).is_some();
         }
         self.grants_rights(arn)
             || self
@@ -55,19 +55,9 @@ impl AccountState {
         arn.contains(":policy/") && self.managed(arn).iter().any(grants)
     }
 
-    /// Each change of a policy asks twice. A range allocates, so it probes the sets that most entities are not in.
-    fn can_grant(&self, kind: EntityKind, name: &Arc<str>) -> bool {
-        let from = (kind, Arc::clone(name), Arc::default());
-        let is_own = |(k, n, _): &(EntityKind, Arc<str>, Arc<str>)| *k == kind && n == name;
-        let is_member = || {
-            let next = self.memberships.get_next(&(Arc::clone(name), Arc::default()));
-            kind == EntityKind::User && next.is_some_and(|(user, _)| user == name)
-        };
-        let mut inline = self.inline.range(from.clone()..).take_while(|(key, _)| is_own(key));
-        inline.any(|(_, policy)| policy.compiled.iter().any(grants))
-            || self.attachments.get_next(&from).is_some_and(is_own)
-                && self.attached(kind, name).any(|arn| self.managed(arn).iter().any(grants))
-            || is_member()
+    fn can_grant(&self, kind: EntityKind, name: &str) -> bool {
+        self.policies_of(kind, name).iter().any(grants)
+            || kind == EntityKind::User
                 && self.groups_of(name).any(|group| self.can_grant(EntityKind::Group, group))
     }
 }

@@ -72,8 +72,6 @@ struct Draft {
     /// True once a log entry carries the event.
     is_ordered: bool,
     gives_secret: bool,
-    /// True if the call only asks whether it would succeed.
-    is_dry: bool,
     /// True once the event is recorded, or is another node's to record.
     is_over: bool,
 }
@@ -133,7 +131,6 @@ pub(crate) fn request(read: impl FnOnce(&mut Sieve) -> Members) {
     with(|draft| {
         draft.request = read(&mut draft.sieve);
         draft.event.request = members::written(&draft.request);
-        draft.is_dry = draft.request.contains_key("validateOnly");
     });
 }
 
@@ -389,7 +386,7 @@ impl<'c> Call<'c> {
         if draft.is_over || draft.event.account == 0 {
             return None;
         }
-        let is_dry = succeeded && draft.is_dry;
+        let is_dry = succeeded && draft.request.contains_key("validateOnly");
         draft.describe(self.core, succeeded && !is_dry);
         match refusal {
             Some(refusal) => {

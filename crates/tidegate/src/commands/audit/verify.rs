@@ -13,6 +13,7 @@ use std::{
     time::{Duration, SystemTime, UNIX_EPOCH},
 };
 
+use clap::builder::ArgPredicate;
 use serde::Serialize;
 use tidegate_audit::files::{DigestFile, below_prefix, gunzip, minute};
 use tidegate_authn::payload_hash;
@@ -50,10 +51,14 @@ pub(crate) struct Args {
     /// Another account; for operators.
     #[arg(long, default_value = "")]
     account: String,
-    /// The first time: 30d, or a date. At most the days that the nodes keep.
+    /// The first time: 30d, or a date. By default a year, within the days that the nodes keep; with --public-keys all files.
+    #[arg(
+        default_value_if("public_keys", ArgPredicate::IsPresent, "1970-01-01"),
+        hide_default_value = true
+    )]
     #[arg(long, value_name = "TIME", default_value = "365d", value_parser = super::moment)]
     since: SystemTime,
-    /// Goes by signatures and asks no node, for a cluster that is lost or restored. FILE has the output of `aws cloudtrail list-public-keys`. May be repeated.
+    /// Goes by signatures and asks no node, for a cluster that is lost or restored. FILE has the output of `aws cloudtrail list-public-keys`. May be repeated; needs --account.
     #[arg(long, value_name = "FILE")]
     public_keys: Vec<PathBuf>,
 }
@@ -67,6 +72,8 @@ struct Report {
     /// Files that are newer than that.
     not_covered: usize,
     asked: Vec<String>,
+    /// With public keys: the start and the end of each unbroken chain of digests.
+    chains: Vec<[String; 2]>,
     witnesses: BTreeSet<String>,
     without_witness: usize,
     findings: Vec<String>,
@@ -188,7 +195,7 @@ impl Files<'_> {
             report.findings.push(format!("MISSING  {key}"));
             return Ok(None);
         }
-        let text = gunzip(&self.place.read(key).await?).filter(|text| payload_hash(text) == hash);
+        let text = gunzip(&self.place.read(key).await?.0).filter(|text| payload_hash(text) == hash);
         if text.is_none() {
             report.findings.push(format!("CHANGED  {key}"));
         }
@@ -212,13 +219,13 @@ fn minute_of(time: SystemTime) -> String {
 
 pub(super) async fn run(mut args: Args, globals: &Globals) -> Result<ExitCode, Failure> {
     let mut report = Report::default();
-    let (digests, unsigned) = if args.public_keys.is_empty() {
-        (gather(&mut args, globals, &mut report).await?, BTreeSet::new())
+    let signed::Gathered { digests, unsigned, period } = if args.public_keys.is_empty() {
+        let digests = gather(&mut args, globals, &mut report).await?;
+        signed::Gathered { digests, ..Default::default() }
     } else {
-        signed::gather(&args).await?
+        signed::gather(&args, &mut report).await?
     };
     check_one_sink(&digests)?;
-    report.findings.extend(unsigned.iter().map(|key| format!("UNSIGNED {key}")));
     if digests.is_empty() && !unsigned.is_empty() {
         return report.tell(globals);
     }
@@ -243,7 +250,9 @@ pub(super) async fn run(mut args: Args, globals: &Globals) -> Result<ExitCode, F
             report.log_files += usize::from(text.is_some());
         }
     }
-    let open = minute_of(end.try_into()?)..=minute_of(SystemTime::now() + LATELY);
+    // Log files long after the last digest show that later digests are gone.
+    let closed = period.map_or_else(SystemTime::now, |period| end_of(last) + 2 * period);
+    let open = minute_of(end_of(last))..=minute_of(closed.min(SystemTime::now()) + LATELY);
     let is_signature = |key: &str| {
         key.contains("/CloudTrail-Digest/")
             && key.strip_suffix(".signature").is_some_and(|of| files.listed.contains(of))
@@ -271,7 +280,9 @@ impl Report {
     fn for_people(&self) -> String {
         let Self { digests, log_files, until, not_covered, without_witness, .. } = self;
         let verdict = if self.findings.is_empty() { "valid" } else { "NOT VALID" };
-        let mut lines = self.findings.clone();
+        // A planted name must not add a line.
+        let mut lines: Vec<_> =
+            self.findings.iter().map(|line| line.replace('\n', "\\n")).collect();
         if until.is_empty() {
             return lines.join("\n") + "\nNOT VALID: none of these keys has signed a digest here\n";
         }
@@ -286,7 +297,21 @@ impl Report {
             ));
         }
         if self.asked.is_empty() {
-            lines.push("signatures alone don't show a missing end, nor a history that a stolen key has signed anew".to_owned());
+            lines.extend(
+                self.chains
+                    .iter()
+                    .map(|[from, to]| format!("a chain of digests covers {from} to {to}")),
+            );
+            lines.push(
+                "signatures prove nothing outside those times, and nothing if the key was stolen"
+                    .to_owned(),
+            );
+            if self.findings.iter().any(|line| line.starts_with("UNSIGNED")) {
+                lines.push(
+                    "if the cluster has had another key, give --public-keys for that one too"
+                        .to_owned(),
+                );
+            }
         } else if *without_witness > 0 {
             lines.push(format!(
                 "no asked node of another region has countersigned {without_witness} of the digests"

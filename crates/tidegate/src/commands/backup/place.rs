@@ -2,7 +2,7 @@
 
 use std::{
     fs::{self, File},
-    io::{Read as _, Seek as _, Write as _},
+    io::{ErrorKind, Read as _, Seek as _, Write as _},
     path::{Path, PathBuf},
     str::FromStr,
     sync::Arc,
@@ -24,6 +24,25 @@ const S3: &str = "s3://";
 const PART_BYTES: usize = 16 << 20;
 /// Parts that are on their way at once.
 const PARTS_AT_ONCE: usize = 2;
+
+/// Bytes of a file of the audit trail that are read. Nodes write much less.
+const FILE_BYTES_MAX: u64 = 256 << 20;
+
+/// Reads a file that anybody may have planted. A pipe, a device or a huge file reads as empty.
+fn read_plain(path: &Path) -> Result<Vec<u8>, Failure> {
+    let read = match fs::metadata(path) {
+        Ok(about) if about.is_file() && about.len() <= FILE_BYTES_MAX => fs::read(path),
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(error),
+        _ => Ok(Vec::new()),
+    };
+    read.map_err(unreadable(path))
+}
+
+/// A planted name must not steer the terminal.
+fn unreadable(path: &Path) -> impl Fn(std::io::Error) -> Failure + use<> {
+    let name = path.to_string_lossy().escape_debug().to_string();
+    move |error| format!("`{name}` can't be read: {error}").into()
+}
 
 /// A backup that is kept.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -162,15 +181,19 @@ impl Place {
         match self {
             Self::Folder(root) => {
                 fs::read_dir(root).map_err(cannot("read", root))?;
-                let mut open = vec![path.to_owned()];
+                let mut open = Vec::from_iter(root.join(path).is_dir().then(|| path.to_owned()));
                 while let Some(path) = open.pop() {
                     let whole = root.join(&path);
-                    if whole.is_file() {
-                        found.push(path);
-                    } else if whole.is_dir() {
-                        for entry in fs::read_dir(&whole).map_err(cannot("read", &whole))? {
-                            open.push(format!("{path}/{}", entry?.file_name().to_string_lossy()));
-                        }
+                    for entry in fs::read_dir(&whole).map_err(unreadable(&whole))? {
+                        let (is_folder, name) =
+                            entry.and_then(|e| Ok((e.file_type()?.is_dir(), e.file_name())))?;
+                        // Links and names that are no text count as files, so nothing hides behind them.
+                        let list = if is_folder && name.to_str().is_some() {
+                            &mut open
+                        } else {
+                            &mut found
+                        };
+                        list.push(format!("{path}/{}", name.to_string_lossy()));
                     }
                 }
             }
@@ -191,35 +214,34 @@ impl Place {
         Ok(found)
     }
 
-    /// Reads a whole file by such a path.
-    pub(crate) async fn read(&self, path: &str) -> Result<Vec<u8>, Failure> {
+    /// Reads a whole file by such a path, and the signature that a sink has put beside a digest.
+    /// Each is empty if it is not there, or is no file that a node could have written.
+    pub(crate) async fn read(&self, path: &str) -> Result<(Vec<u8>, String), Failure> {
         match self {
             Self::Folder(root) => {
-                fs::read(root.join(path)).map_err(cannot("read", &root.join(path)))
+                let signature = read_plain(&root.join(format!("{path}.signature")))?;
+                Ok((
+                    read_plain(&root.join(path))?,
+                    String::from_utf8(signature).unwrap_or_default(),
+                ))
             }
             Self::Bucket { store, prefix, .. } => {
-                let bytes = async {
-                    store.get(&Key::from(format!("{prefix}/{path}"))).await?.bytes().await
+                let cannot = |e| {
+                    format!("`{path}` can't be read: {}", why(&e)).replace(char::is_control, " ")
                 };
-                Ok(bytes.await.map_err(|e| format!("`{path}` can't be read: {}", why(&e)))?.into())
+                let Ok(key) = Key::parse(format!("{prefix}/{path}")) else {
+                    return Ok(Default::default());
+                };
+                let object = store.get(&key).await.map_err(cannot)?;
+                if object.meta.size > FILE_BYTES_MAX {
+                    return Ok(Default::default());
+                }
+                let signature = object.attributes.get(&Attribute::Metadata("signature".into()));
+                let signature =
+                    signature.map(|value| value.as_ref().to_owned()).unwrap_or_default();
+                Ok((object.bytes().await.map_err(cannot)?.into(), signature))
             }
         }
-    }
-
-    /// Reads a digest of the audit trail, and the signature that a sink has put beside it.
-    pub(crate) async fn read_signed(
-        &self,
-        path: &str,
-    ) -> Result<(Vec<u8>, Option<String>), Failure> {
-        let Self::Bucket { store, prefix, .. } = self else {
-            let signature = self.read(&format!("{path}.signature")).await.ok();
-            return Ok((self.read(path).await?, signature.and_then(|s| String::from_utf8(s).ok())));
-        };
-        let cannot = |e| format!("`{path}` can't be read: {}", why(&e));
-        let object = store.get(&Key::from(format!("{prefix}/{path}"))).await.map_err(cannot)?;
-        let signature = object.attributes.get(&Attribute::Metadata("signature".into()));
-        let signature = signature.map(|value| value.as_ref().to_owned());
-        Ok((object.bytes().await.map_err(cannot)?.into(), signature))
     }
 
     /// Deletes a backup.
