@@ -10,6 +10,7 @@ import http.server
 import json
 import logging
 import os
+import pathlib
 import shutil
 import socketserver
 import ssl
@@ -307,6 +308,32 @@ class Story:
         for file, finding in findings.items():
             assert f"{finding} {file.relative_to(copy)}" in said, said
         assert said.count("a chain of digests covers") == 3 and "\nvalid" not in said, said
+
+    def no_date_in_its_name_excuses_a_planted_file(self) -> None:
+        vector = json.loads((pathlib.Path(__file__).parents[2] / "crates/audit/testdata/digests.json").read_text())
+        place, keys = self.stage.folder / "vector", self.stage.folder / "vector.json"
+        keys.write_text(json.dumps({"PublicKeyList": [{"Value": vector["public_key_pkcs1_der_base64"]}]}))
+
+        def put(key: str, text: str) -> None:
+            (place / key).parent.mkdir(parents=True, exist_ok=True)
+            (place / key).write_bytes(gzip.compress(text.encode()) if key.endswith(".gz") else text.encode())
+
+        def plant(minute: str) -> str:
+            day = f"{minute[:4]}/{minute[4:6]}/{minute[6:8]}"
+            put(key := f"AWSLogs/123456789012/CloudTrail/{HOME}/{day}/123456789012_CloudTrail_{HOME}_{minute}Z_x.json.gz", "{}")
+            return key
+
+        for case in vector["digests"]:
+            put(case["log_key"], case["log_uncompressed"])
+            put(case["digest_key"], case["digest_uncompressed"])
+            put(case["digest_key"] + ".signature", case["x-amz-meta-signature"])
+        verify = lambda code: self.stage.tidegate("audit", "verify", place, "--account", "123456789012", "--public-keys", keys, code=code).stdout
+        # The last digest ends at noon, so the next one may still be due.
+        plant("20261218T1210")
+        assert "1 files lie outside" in verify(0)
+        planted = [plant("20261218T1700"), plant("19690101T0000")]
+        said = verify(5)
+        assert all(f"UNLISTED {key}" in said for key in planted), said
 
     def each_rule_has_raised_its_alarm(self) -> None:
         self.stage.tidegate("quarantine", "add", f"arn:aws:iam::{OPERATOR}:user/bob", "--reason", "curious")

@@ -12,8 +12,8 @@ use crate::Found;
 
 /// The algorithm of a digest's signature.
 pub const SIGNATURE_ALGORITHM: &str = "SHA256withRSA";
-/// Unpacked bytes of a file that is verified. Nodes write much less.
-const FILE_BYTES_MAX: u64 = 256 << 20;
+/// Bytes of a file that is verified, packed or not. Nodes write much less.
+pub const FILE_BYTES_MAX: u64 = 256 << 20;
 
 /// The place of one account's files in a sink.
 #[derive(Clone, Copy, Debug)]

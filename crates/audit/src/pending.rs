@@ -203,11 +203,12 @@ mod tests {
             let entry = [command, &carried].concat();
             rows.add_of_entry((&entry, carried), bytes_max, &mut Pending::default()).is_some()
         };
-        // So many fill several rows.
+        // 600 events fill several rows. `cut` has lost its end, and `long` claims one byte too many.
         for form in [&plain, &packed, &phrased].repeat(200) {
             assert!(add(form, &command, 256) && !add(form, &command, 255));
             let cut = Pending { packed: phrased.packed.slice(..8), ..phrased.clone() };
-            let long = Pending { packed: [&[1], &cut.packed[1..]].concat().into(), ..cut.clone() };
+            let long =
+                Pending { packed: [&[1], &phrased.packed[1..]].concat().into(), ..cut.clone() };
             assert!(!add(&cut, &command, 300) && !add(&long, &command, 300));
             assert!(!add(&packed, &[], 256) && !add(&Pending::default(), &command, 256));
         }

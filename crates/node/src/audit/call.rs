@@ -256,7 +256,7 @@ pub(crate) fn count(core: &Core, address: &str, access_key: &str, code: Code) {
 /// The key id that a request names, proven or not.
 pub(crate) fn named_key(parts: &Parts) -> &str {
     let header = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-    // A search takes long to prepare, and clients put it in one place.
+    // Most clients begin the header this way, and a prefix is cheaper than a search.
     let usual = header.and_then(|text| text.strip_prefix("AWS4-HMAC-SHA256 Credential="));
     let other = || Some(header.or(parts.uri.query())?.split_once("Credential=")?.1);
     usual.or_else(other).and_then(|rest| rest.split(['/', '%']).next()).unwrap_or_default()
@@ -266,7 +266,7 @@ impl Draft {
     /// Derives resources, the other account and the facts for alarms from what is known by now.
     fn describe(&mut self, core: &Core, succeeds: bool) {
         let event = &mut self.event;
-        // An ordered event has those of its request already.
+        // `entry` has added the request's resources to an ordered event.
         if !self.is_ordered {
             facts::add_resources(event, self.state.as_deref(), &self.request);
         }

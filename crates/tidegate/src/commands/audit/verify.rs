@@ -253,13 +253,15 @@ pub(super) async fn run(mut args: Args, globals: &Globals) -> Result<ExitCode, F
     // Log files long after the last digest show that later digests are gone.
     let closed = period.map_or_else(SystemTime::now, |period| end_of(last) + 2 * period);
     let open = minute_of(end_of(last))..=minute_of(closed.min(SystemTime::now()) + LATELY);
+    // With no first time, no name can make a file too old to check.
+    let is_old = |time: &String| args.since > UNIX_EPOCH && *time <= minute_of(args.since);
     let is_signature = |key: &str| {
         key.contains("/CloudTrail-Digest/")
             && key.strip_suffix(".signature").is_some_and(|of| files.listed.contains(of))
     };
     for key in files.there.difference(&files.listed).filter(|key| !is_signature(key)) {
         match named_minute(key) {
-            Some(time) if open.contains(&time) || time <= minute_of(args.since) => {
+            Some(time) if open.contains(&time) || is_old(&time) => {
                 report.not_covered += 1;
             }
             _ => report.findings.push(format!("UNLISTED {key}")),

@@ -15,6 +15,7 @@ use object_store::{
     path::Path as Key,
 };
 use tempfile::NamedTempFile;
+use tidegate_audit::files::FILE_BYTES_MAX;
 
 use super::{Failure, SUFFIX, cannot};
 
@@ -25,14 +26,15 @@ const PART_BYTES: usize = 16 << 20;
 /// Parts that are on their way at once.
 const PARTS_AT_ONCE: usize = 2;
 
-/// Bytes of a file of the audit trail that are read. Nodes write much less.
-const FILE_BYTES_MAX: u64 = 256 << 20;
-
 /// Reads a file that anybody may have planted. A pipe, a device or a huge file reads as empty.
 fn read_plain(path: &Path) -> Result<Vec<u8>, Failure> {
+    let is_absent = |error: &std::io::Error| {
+        matches!(error.kind(), ErrorKind::NotFound | ErrorKind::InvalidFilename)
+    };
     let read = match fs::metadata(path) {
         Ok(about) if about.is_file() && about.len() <= FILE_BYTES_MAX => fs::read(path),
-        Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(error),
+        // A failing disk is no sign that somebody has changed the file.
+        Err(error) if !is_absent(&error) && !path.is_symlink() => Err(error),
         _ => Ok(Vec::new()),
     };
     read.map_err(unreadable(path))

@@ -109,7 +109,7 @@ pub(super) async fn gather(args: &Args, report: &mut Report) -> Result<Gathered,
             None => keys.iter().any(|key| file.is_signed_by(key, &path, &text, &signature)),
         };
         let Some(file) = serde_json::from_slice(&text).ok().filter(is_good) else {
-            // Of a named one the caller finds that it has changed.
+            // If a good digest names this file, `Files::check` reports it as changed.
             if named.is_none() {
                 report.findings.push(format!("UNSIGNED {path}"));
                 found.unsigned.insert(path);
