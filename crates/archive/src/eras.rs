@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use rusqlite::Connection;
 
-use crate::{Archive, Result, rows, run, value, write::EPOCH_WEIGHT};
+use crate::{Archive, Result, ids, rows, run, value, write::EPOCH_WEIGHT};
 
 /// Epochs of an era. Each has a bit of a `u64`.
 const ERA: u64 = if cfg!(test) { 2 } else { 32 };
@@ -15,6 +15,8 @@ const ERA: u64 = if cfg!(test) { 2 } else { 32 };
 const POSTINGS_MAX: usize = if cfg!(test) { 24 } else { 32_768 };
 /// One step reads so many rows of each epoch, and the other rows of its last term.
 const STEP_ROWS: u32 = if cfg!(test) { 16 } else { 1_024 };
+/// One step takes so many ids from buckets, and the others with its last term.
+const STEP_IDS: usize = if cfg!(test) { 4 } else { 40_000 };
 
 /// An event: the place of its epoch in the era, and a hash of its row and place.
 type Posting = [u8; 3];
@@ -94,13 +96,24 @@ fn unfinished(db: &Connection) -> Result<Option<(u64, i64)>> {
 
 /// Adds the terms of an era from `from` on, as far as one step goes. Gives the last of them.
 fn step(db: &Connection, era: u64, from: i64) -> Result<i64> {
-    let (epochs, mut upto) = (era * ERA..(era + 1) * ERA, i64::MAX);
+    let (epochs, mut upto) = (era * ERA..(era + 1) * ERA, ids::bucket_end(from));
     for epoch in epochs.clone() {
         let sql =
             "SELECT term FROM terms WHERE epoch = ? AND term >= ? ORDER BY term LIMIT 1 OFFSET ?";
         upto = upto.min(value(db, sql, (epoch, from, STEP_ROWS))?.unwrap_or(i64::MAX));
     }
+    let mut bucket = Vec::new();
+    for epoch in epochs.clone() {
+        let found = ids::within(db, epoch, &(from..=upto))?.into_iter();
+        bucket.extend(found.map(|(term, row, place)| (term, posting(epoch, row, place))));
+    }
+    bucket.sort_unstable();
+    // A node can choose ids that all fall into one bucket.
+    upto = bucket.get(STEP_IDS).map_or(upto, |(term, _)| *term);
     let mut lists = BTreeMap::<i64, Vec<Posting>>::new();
+    for (term, posting) in bucket.into_iter().take_while(|(term, _)| *term <= upto) {
+        lists.entry(term).or_default().push(posting);
+    }
     for epoch in epochs {
         let sql = "SELECT term, row, places FROM terms WHERE epoch = ? AND term BETWEEN ? AND ?";
         for (term, row, places) in rows::<(i64, u64, Vec<u8>)>(db, sql, (epoch, from, upto))? {

@@ -5,3 +5,7 @@ CREATE TABLE IF NOT EXISTS eras (era INTEGER PRIMARY KEY, next_term INTEGER);
 CREATE TABLE IF NOT EXISTS summaries (
     era INTEGER, term INTEGER, postings BLOB, PRIMARY KEY (era, term)
 ) WITHOUT ROWID;
+-- The ids of large blocks, from apply version 8 on. `items` has nine bytes for each event: its term, and its place.
+CREATE TABLE IF NOT EXISTS ids (
+    epoch INTEGER, bucket INTEGER, row INTEGER, items BLOB, PRIMARY KEY (epoch, bucket, row)
+) WITHOUT ROWID;

@@ -10,6 +10,7 @@
 //! - memory does not grow with the trail.
 
 mod eras;
+mod ids;
 mod notes;
 mod recent;
 mod search;
@@ -17,13 +18,16 @@ mod search;
 mod tests;
 mod write;
 
-use std::path::Path;
+use std::{
+    path::Path,
+    sync::atomic::{AtomicBool, Ordering},
+};
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use rusqlite::{Connection, OptionalExtension as _, Params, Row};
-use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Kind, Name, Pending, uuid};
+use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Kind, Name, id_term};
 
 pub use notes::KnownDigest;
 pub use search::{Cursor, Page};
@@ -62,6 +66,8 @@ pub struct Archive {
     /// Searches use it, so that they hold up no write. An archive in memory has none.
     reader: Option<Mutex<Connection>>,
     recent: Mutex<recent::Recent>,
+    /// True once large blocks have their ids in buckets.
+    has_buckets: AtomicBool,
 }
 
 /// All rows of a query.
@@ -122,7 +128,18 @@ impl Archive {
         db.execute_batch(include_str!("eras.sql"))?;
         // 8 MiB hold the index of the last epochs.
         db.execute_batch("PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = MEMORY")?;
-        Ok(Self { writer: Mutex::new(db), reader: None, recent: Mutex::default() })
+        Ok(Self {
+            writer: Mutex::new(db),
+            reader: None,
+            recent: Mutex::default(),
+            has_buckets: false.into(),
+        })
+    }
+
+    /// From now on it keeps the ids of large blocks in buckets, which costs a write less.
+    /// A build before apply version 8 does not find those.
+    pub fn use_buckets(&self) {
+        self.has_buckets.store(true, Ordering::Release);
     }
 
     fn reader(&self) -> MutexGuard<'_, Connection> {
@@ -177,9 +194,10 @@ impl Archive {
         )
     }
 
-    /// True if the called node's own event has just been stored. If not, [`Self::signers`] knows.
-    pub fn has_just_stored(&self, pending: &Pending) -> bool {
-        pending.id_term().is_some_and(|term| self.recent.lock().has(pending.node, term))
+    /// Drops the items whose call has just been stored. `call` gives the called node and the term of
+    /// the event's id. [`Self::signers`] knows of the others.
+    pub fn drop_just_stored<T>(&self, items: &mut Vec<T>, call: impl Fn(&T) -> (u64, i64)) {
+        self.recent.lock().retain_unknown(items, call);
     }
 
     /// For each event, the nodes that have signed one with its id, and the kinds of their blocks.
@@ -189,19 +207,20 @@ impl Archive {
     ) -> Result<Vec<Vec<(u64, Kind)>>> {
         let mut db = self.writer.lock();
         let db = db.transaction()?;
-        let mut statement = db.prepare_cached(
-            "SELECT node, kind FROM epochs INDEXED BY epochs_by_time
-             CROSS JOIN terms ON terms.epoch = epochs.epoch AND term = ?1 CROSS JOIN blocks USING (row)
-             WHERE epochs.newest >= ?2 AND epochs.oldest <= ?2",
-        )?;
-        let signer = |row: &Row<'_>| {
-            Ok((row.get(0)?, Kind::try_from(row.get::<_, i32>(1)?).unwrap_or_default()))
-        };
         let of = |event: &Event| {
-            let term = Attribute::EventId.term(event.account, &uuid(&event.id));
-            statement.query_map((term, event.time.cast_signed()), signer)?.collect()
+            let sql = "SELECT epoch FROM epochs INDEXED BY epochs_by_time WHERE newest >= ?1 AND oldest <= ?1";
+            let mut signers = Vec::new();
+            for (epoch,) in rows(&db, sql, [event.time.cast_signed()])? {
+                for row in search::with_id(&db, epoch, id_term(event.account, &event.id))?.keys() {
+                    let found = rows(&db, "SELECT node, kind FROM blocks WHERE row = ?", [row])?;
+                    let known =
+                        |(node, kind): (u64, i32)| (node, kind.try_into().unwrap_or_default());
+                    signers.extend(found.into_iter().map(known));
+                }
+            }
+            Ok(signers)
         };
-        Ok(events.map(of).collect::<rusqlite::Result<_>>()?)
+        events.map(of).collect()
     }
 
     /// The events of the blocks behind row `after` and up to row `upto`, in the order of their arrival:

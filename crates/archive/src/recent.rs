@@ -1,32 +1,48 @@
 //! Remembers the calls that were stored last. Every voter asks for each change a moment later, and
 //! this spares it the search.
 
+use std::collections::{BTreeMap, VecDeque};
+
 use tidegate_audit::{Kind, Opened};
 
-/// One megabyte. A call stays until a later one takes its slot.
-const SLOTS: usize = 1 << 16;
+/// Ids that are remembered: one megabyte.
+const IDS_MAX: usize = 1 << 17;
+/// Runs that are remembered.
+const RUNS_MAX: usize = 512;
 
-/// In each slot the signer of a call, and the term of its id.
+/// Runs of calls that were stored together, the oldest first: their signer, and the sorted terms of their ids.
 #[derive(Debug, Default)]
-pub(crate) struct Recent(Vec<(u64, i64)>);
-
-fn slot(id_term: i64) -> usize {
-    (id_term.cast_unsigned() >> 32) as usize % SLOTS
+pub(crate) struct Recent {
+    runs: VecDeque<(u64, Vec<i64>)>,
+    ids: usize,
 }
 
 impl Recent {
     pub(crate) fn note(&mut self, blocks: &[Opened]) {
+        let mut runs = BTreeMap::<u64, Vec<i64>>::new();
         for Opened { block, index, .. } in blocks.iter().filter(|b| b.block.kind() == Kind::Calls) {
-            self.0.resize(SLOTS, (0, 0));
-            for id_term in &index.ids {
-                if let Some(slot) = self.0.get_mut(slot(*id_term)) {
-                    *slot = (block.node, *id_term);
-                }
-            }
+            runs.entry(block.node).or_default().extend(&index.ids);
+        }
+        for (node, mut ids) in runs {
+            ids.sort_unstable();
+            self.ids += ids.len();
+            self.runs.push_back((node, ids));
+        }
+        while self.ids > IDS_MAX || self.runs.len() > RUNS_MAX {
+            self.ids -= self.runs.pop_front().map_or(self.ids, |(_, ids)| ids.len());
         }
     }
 
-    pub(crate) fn has(&self, node: u64, id_term: i64) -> bool {
-        self.0.get(slot(id_term)) == Some(&(node, id_term))
+    /// Keeps the items whose signer and term it does not know.
+    pub(crate) fn retain_unknown<T>(&self, items: &mut Vec<T>, call: impl Fn(&T) -> (u64, i64)) {
+        // Calls that were applied together are mostly in one run.
+        let mut last = self.runs.back();
+        items.retain(|item| {
+            let (node, term) = call(item);
+            let has = |run: &&(u64, Vec<i64>)| run.0 == node && run.1.binary_search(&term).is_ok();
+            let found = last.filter(has).or_else(|| self.runs.iter().rev().find(has));
+            last = found.or(last);
+            found.is_none()
+        });
     }
 }

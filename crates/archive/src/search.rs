@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BinaryHeap};
 
 use prost::Message as _;
 use rusqlite::Connection;
-use tidegate_audit::{BadBlock, Event, Filter, Found};
+use tidegate_audit::{Attribute, BadBlock, Event, Filter, Found};
 
-use crate::{Archive, Result, block, eras::Sieve, rows, value};
+use crate::{Archive, Result, block, eras::Sieve, ids, rows, value};
 
 /// A page ends early after so many blocks.
 const BLOCKS_OF_PAGE: usize = if cfg!(test) { 8 } else { 512 };
@@ -47,6 +47,31 @@ fn scan(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
     Ok(rows(db, sql, (epoch, term))?.into_iter().collect())
 }
 
+/// The same for the term of an id, which may be in a bucket.
+pub(crate) fn with_id(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
+    let mut found = scan(db, epoch, term)?;
+    for (_, row, place) in ids::within(db, epoch, &(term..=term))? {
+        found.entry(row).or_default().push(place);
+    }
+    Ok(found)
+}
+
+/// The terms that a search follows.
+struct Wanted {
+    terms: Vec<i64>,
+    /// True if the only one is that of an id. No other term would narrow it.
+    is_id: bool,
+}
+
+impl Wanted {
+    fn of(filter: &Filter) -> Self {
+        let id = filter.attributes.iter().find(|(attribute, _)| *attribute == Attribute::EventId);
+        let named = id.map_or(&filter.attributes[..], core::slice::from_ref);
+        let terms = named.iter().map(|(attribute, value)| attribute.term(filter.account, value));
+        Self { terms: terms.collect(), is_id: id.is_some() }
+    }
+}
+
 /// Keeps the events that also have this term.
 fn narrow(db: &Connection, epoch: u64, term: i64, found: &mut Places) -> Result<()> {
     let sql = "SELECT places FROM terms WHERE epoch = ? AND term = ? AND row = ?";
@@ -65,9 +90,11 @@ fn narrow(db: &Connection, epoch: u64, term: i64, found: &mut Places) -> Result<
 
 /// The events of an epoch that have all terms; `None`: there are no terms. It moves the first term to
 /// the end if that is in many blocks, so that later epochs begin with a rare one.
-fn matching(db: &Connection, epoch: u64, terms: &mut [i64]) -> Result<Option<Places>> {
+fn matching(db: &Connection, epoch: u64, wanted: &mut Wanted) -> Result<Option<Places>> {
+    let terms = &mut wanted.terms;
     let Some((first, rest)) = terms.split_first() else { return Ok(None) };
-    let mut found = scan(db, epoch, *first)?;
+    let mut found =
+        if wanted.is_id { with_id(db, epoch, *first) } else { scan(db, epoch, *first) }?;
     let is_common = found.len() > PROBES_MAX;
     for term in rest {
         narrow(db, epoch, *term, &mut found)?;
@@ -82,14 +109,14 @@ fn matching(db: &Connection, epoch: u64, terms: &mut [i64]) -> Result<Option<Pla
 fn candidates(
     db: &mut Connection,
     epoch: u64,
-    terms: &mut [i64],
+    wanted: &mut Wanted,
     (from, to): (u64, u64),
 ) -> Result<Vec<(u64, Closed)>> {
     // Outside a transaction each probe would lock the file anew.
     let db = db.transaction()?;
     // The index may have expired since the search began.
     let is_indexed = value(&db, "SELECT is_indexed FROM epochs WHERE epoch = ?", [epoch])?;
-    let mut found = if is_indexed == Some(true) { matching(&db, epoch, terms)? } else { None };
+    let mut found = if is_indexed == Some(true) { matching(&db, epoch, wanted)? } else { None };
     let mut blocks = Vec::new();
     if let Some(few) = found.as_ref().filter(|found| found.len() <= PROBES_MAX) {
         let sql =
@@ -141,8 +168,7 @@ impl Archive {
             (*filter.times.start()).min(u64::MAX / 2),
             last.min(*filter.times.end()).min(u64::MAX / 2),
         );
-        let mut terms: Vec<i64> =
-            filter.attributes.iter().map(|(a, value)| a.term(filter.account, value)).collect();
+        let mut wanted = Wanted::of(filter);
         let sql = "SELECT newest, epoch, is_indexed FROM epochs WHERE newest >= ? AND oldest <= ?";
         let epochs = rows(&self.reader(), sql, times)?.into_iter();
         let mut heap: BinaryHeap<(u64, Closed)> = epochs
@@ -163,8 +189,8 @@ impl Archive {
             let (row, node, places) = match closed {
                 Closed::Block { row, node, places } => (row, node, places),
                 Closed::Epoch { epoch, is_indexed } => {
-                    if !is_indexed || sieve.passes(self, epoch, &terms)? {
-                        heap.extend(candidates(&mut self.reader(), epoch, &mut terms, times)?);
+                    if !is_indexed || sieve.passes(self, epoch, &wanted.terms)? {
+                        heap.extend(candidates(&mut self.reader(), epoch, &mut wanted, times)?);
                     }
                     continue;
                 }

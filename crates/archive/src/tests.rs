@@ -1,7 +1,7 @@
 //! The archive beside a plain list of events.
 
 use proptest::prelude::*;
-use tidegate_audit::{Filter, Identity, Opened};
+use tidegate_audit::{Filter, Identity, Opened, uuid};
 
 use super::*;
 
@@ -43,10 +43,13 @@ proptest! {
     fn pages_hold_each_match_once_and_in_order(
         arrivals in prop::collection::vec((0_u64..60, prop::collection::vec((0_u16..90, 0_u64..4), 1..12)), 1..40),
         limit in 1_usize..20, attributes in 0_usize..3, from in 0_u64..30, cold in 0_u64..90,
-        steps in 0_usize..4,
+        steps in 0_usize..12, buckets_from in 0_usize..20,
     ) {
         let (archive, mut expected) = (Archive::in_memory().unwrap(), Vec::new());
-        for (start, events) in arrivals {
+        for (at, (start, events)) in arrivals.into_iter().enumerate() {
+            if at == buckets_from {
+                archive.use_buckets();
+            }
             let events: Vec<_> = events.into_iter().map(|(id, later)| event(id, start + later)).collect();
             expected.extend(events.clone());
             archive.append(&blocks(1, Kind::Calls, events), &[], 100).unwrap();
@@ -56,6 +59,13 @@ proptest! {
             }
         }
         while archive.expire(cold, 0).unwrap() {}
+        for wanted in expected.iter().step_by(7) {
+            let attributes = vec![(Attribute::EventName, wanted.name.clone()), (Attribute::EventId, uuid(&wanted.id))];
+            let found = all(&archive, &Filter { account: wanted.account, attributes, ..filter() }, 9);
+            prop_assert!(found.iter().any(|found| found.event == *wanted));
+            let signers = archive.signers([wanted].into_iter()).unwrap().concat();
+            prop_assert!(wanted.time < cold || signers.contains(&(1, Kind::Calls)));
+        }
         let named = [(Attribute::EventName, "Call1".to_owned()), (Attribute::Username, "USER4".to_owned())];
         let filter = Filter { times: from..=55, attributes: named[..attributes].to_vec(), ..filter() };
         expected.retain(|e| e.account == 1 && (from..=55).contains(&e.time));
@@ -107,6 +117,26 @@ fn summaries_pass_over_epochs_without_a_match_and_expire_with_them() {
     );
     assert_eq!(all(&archive, &denied, 9).len(), 1);
     assert!(!archive.summarize().unwrap());
+}
+
+#[test]
+fn ids_in_buckets_are_summarized_and_expire() {
+    let archive = Archive::in_memory().unwrap();
+    archive.use_buckets();
+    for epoch in 1..=4 {
+        let events = (0..64).map(|n| event(128 * epoch + 2 * n, epoch.into())).collect();
+        archive.append(&blocks(1, Kind::Calls, events), &[], 9).unwrap();
+    }
+    let count = |sql| value::<u64>(&archive.reader(), sql, []).unwrap().unwrap();
+    assert!(count("SELECT count(*) FROM terms") < 64, "no id has a row");
+    while archive.summarize().unwrap() {}
+    for id in (128..512).step_by(2) {
+        let (term, mut sieve) = (id_term(1, &event(id, 0).id), eras::Sieve::default());
+        let opened = (1..=3).filter(|epoch| sieve.passes(&archive, *epoch, &[term]).unwrap());
+        assert_eq!(opened.collect::<Vec<_>>(), [u64::from(id / 128)]);
+    }
+    while archive.expire(4, 0).unwrap() {}
+    assert_eq!(count("SELECT min(epoch) FROM ids"), 4);
 }
 
 #[test]
@@ -170,11 +200,11 @@ fn no_node_hides_anothers_event_under_its_id() {
 #[test]
 fn only_the_called_nodes_own_call_settles_a_pending_event() {
     let archive = Archive::in_memory().unwrap();
-    let pending =
-        Pending { event: event(0, 7).encode_to_vec().into(), node: 1, ..Pending::default() };
     let settles = |(node, kind, event)| {
         archive.append(&blocks(node, kind, vec![event]), &[], 0).unwrap();
-        archive.has_just_stored(&pending)
+        let mut open = vec![(1, id_term(1, &[0; 16]))];
+        archive.drop_just_stored(&mut open, |call| *call);
+        open.is_empty()
     };
     let stored = [
         (2, Kind::Calls, event(0, 7)),

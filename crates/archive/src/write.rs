@@ -1,10 +1,12 @@
 //! Adds blocks, and lets old ones go.
 
+use std::sync::atomic::Ordering;
+
 use prost::Message as _;
 use rusqlite::Connection;
 use tidegate_audit::{Kind, Opened};
 
-use crate::{Archive, Fact, Result, block, eras, notes, rows, run, value};
+use crate::{Archive, Fact, Result, block, eras, ids, notes, rows, run, value};
 
 /// The weight of an epoch: its events, and some for each block. Its index then has about a megabyte,
 /// which one write may touch all over.
@@ -27,7 +29,7 @@ fn epoch(db: &Connection, (oldest, newest): (u64, u64), weight: usize, now: u64)
     Ok(value(db, "SELECT max(epoch) FROM epochs", [])?.unwrap_or_default())
 }
 
-fn insert(db: &Connection, opened: &Opened, now: u64) -> Result<bool> {
+fn insert(db: &Connection, opened: &Opened, now: u64, has_buckets: bool) -> Result<bool> {
     let Opened { block, name, index, .. } = opened;
     if value::<u64>(db, "SELECT row FROM blocks WHERE name = ?", [name])?.is_some() {
         return Ok(false);
@@ -42,8 +44,15 @@ fn insert(db: &Connection, opened: &Opened, now: u64) -> Result<bool> {
     let row = db.last_insert_rowid();
     run(db, "INSERT INTO bodies VALUES (?, ?)", (row, block.encode_to_vec()))?;
     let mut add = db.prepare_cached("INSERT INTO terms VALUES (?, ?, ?, ?)")?;
-    for (term, places) in index.terms() {
-        add.execute((epoch, term, row, places))?;
+    if has_buckets && block.kind() == Kind::Calls && index.ids.len() >= ids::EVENTS_MIN {
+        ids::insert(db, epoch, row, &index.ids)?;
+        for (term, places) in index.others() {
+            add.execute((epoch, term, row, places))?;
+        }
+    } else {
+        for (term, places) in index.terms() {
+            add.execute((epoch, term, row, places))?;
+        }
     }
     notes::insert(db, row, opened)?;
     if block.kind() == Kind::Strangers {
@@ -77,7 +86,11 @@ impl Archive {
     pub fn append(&self, blocks: &[Opened], facts: &[Fact], now: u64) -> Result<Vec<bool>> {
         let mut db = self.writer.lock();
         let db = db.transaction()?;
-        let new = blocks.iter().map(|opened| insert(&db, opened, now)).collect::<Result<_>>()?;
+        let has_buckets = self.has_buckets.load(Ordering::Acquire);
+        let new = blocks
+            .iter()
+            .map(|opened| insert(&db, opened, now, has_buckets))
+            .collect::<Result<_>>()?;
         for (name, value) in facts {
             run(&db, "REPLACE INTO facts VALUES (?, ?)", (name, value))?;
         }
@@ -101,6 +114,7 @@ impl Archive {
             value(&db, sql, (EPOCH_MILLIS, keep_from, self.reader.is_none(), EPOCHS_IN_MEMORY))?;
         for epoch in cold.into_iter().chain(over) {
             run(&db, "DELETE FROM terms WHERE epoch = ?", [epoch])?;
+            run(&db, "DELETE FROM ids WHERE epoch = ?", [epoch])?;
             run(&db, "UPDATE epochs SET is_indexed = 0 WHERE epoch = ?", [epoch])?;
         }
         let had_summary = eras::expire(&db)?;

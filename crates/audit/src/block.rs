@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use tidegate_authn::{NodeKey, merkle, verify_signature};
 
-use crate::{Event, Found, Index, alarms, event::RESOURCES_MAX};
+use crate::{Event, Found, Glance, Index, alarms, event::RESOURCES_MAX};
 
 const PURPOSE: &str = "tidegate audit block v1";
 /// A block takes no more events once they have this many bytes.
@@ -131,14 +131,17 @@ pub struct Unsealed(Vec<Part>);
 
 impl Unsealed {
     /// Adds an event, together with its encoding.
-    pub fn push(&mut self, event: &Event, encoded: Bytes) {
+    pub fn push(&mut self, event: &Glance<'_>, encoded: Bytes) {
         let has_room =
-            |part: &mut Part| part.events.len() < Block::ITEMS_MAX && part.bytes < FULL_BYTES;
-        let mut part = self.0.pop_if(has_room).unwrap_or_default();
-        part.index.add(event);
-        part.bytes += encoded.len();
-        part.events.push(encoded);
-        self.0.push(part);
+            |part: &Part| part.events.len() < Block::ITEMS_MAX && part.bytes < FULL_BYTES;
+        if !self.0.last().is_some_and(has_room) {
+            self.0.push(Part::default());
+        }
+        if let Some(part) = self.0.last_mut() {
+            part.index.add(event);
+            part.bytes += encoded.len();
+            part.events.push(encoded);
+        }
     }
 
     /// The number of events.
@@ -191,7 +194,7 @@ impl Block {
     pub fn filled(self, events: Vec<Event>) -> Vec<Opened> {
         let mut unsealed = Unsealed::default();
         for event in events {
-            unsealed.push(&event, event.encode_to_vec().into());
+            unsealed.push(&event.glance(), event.encode_to_vec().into());
         }
         self.sealing(&unsealed)
     }
@@ -236,25 +239,31 @@ impl Block {
         if greatest >= Some(NUMBER_END) || !is_short {
             return Err(BadBlock);
         }
-        let (mut event, mut index, mut refusals) = (Event::default(), Index::default(), Vec::new());
+        let (mut index, mut refusals) = (Index::default(), Vec::new());
         for encoded in &contents.events {
-            event.decode_over(encoded)?;
+            let event = Glance::read(encoded)?;
             if !event.is_sound() {
                 return Err(BadBlock);
             }
             index.add(&event);
-            refusals.extend(alarms::counts_everywhere(&event).then(|| event.clone()));
+            if alarms::counts_everywhere(&event) {
+                refusals.push(Event::decode(&encoded[..]).map_err(|_| BadBlock)?);
+            }
         }
         Ok(Opened { name: self.name(), block: self, contents, index, refusals })
+    }
+}
+
+impl Glance<'_> {
+    fn is_sound(&self) -> bool {
+        self.id.len() == 16 && self.time.max(self.account).max(self.who.issued) < NUMBER_END
     }
 }
 
 impl Event {
     /// True if the event is within the bounds of a block.
     pub fn is_sound(&self) -> bool {
-        self.id.len() == 16
-            && self.resources.len().max(self.checks.len()) <= RESOURCES_MAX
-            && self.time.max(self.account).max(self.identity.issued) < NUMBER_END
+        self.resources.len().max(self.checks.len()) <= RESOURCES_MAX && self.glance().is_sound()
     }
 }
 

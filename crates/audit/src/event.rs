@@ -106,8 +106,13 @@ crate::messages! {
 }
 
 /// The start of a text that a client chose.
+pub fn start_of(text: &str) -> &str {
+    text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default()
+}
+
+/// A copy of that start.
 pub fn cut(text: &str) -> String {
-    text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default().to_owned()
+    start_of(text).to_owned()
 }
 
 /// Formats 16 bytes as a UUID.
@@ -159,11 +164,8 @@ pub(crate) fn short_name(arn: &str) -> &str {
 }
 
 impl Event {
-    /// Decodes another event into the memory of this one.
-    pub fn decode_over(&mut self, encoded: &[u8]) -> Result<(), crate::BadBlock> {
-        self.clear();
-        self.merge(encoded).map_err(|_| crate::BadBlock)
-    }
+    /// The error code of a call that policies or a quarantine refused.
+    pub(crate) const DENIED: &str = "AccessDenied";
 
     /// Another id that follows from this event's, the same at every node.
     pub fn derived_id(&self, purpose: &[u8]) -> Bytes {
@@ -206,7 +208,7 @@ impl Event {
 
     /// True if policies or a quarantine refused the call.
     pub fn is_denied(&self) -> bool {
-        self.error_code == "AccessDenied"
+        self.error_code == Self::DENIED
     }
 
     /// Encodes the event in at most `bytes_max`, without its long parts if need be.

@@ -33,6 +33,14 @@ pub fn name(member: &str) -> String {
     name
 }
 
+/// A request of so many bytes fits into its record whatever its texts are: JSON writes at most six for one.
+pub const PLAIN_BYTES_MAX: usize = BYTES_MAX / 7;
+
+/// True if the sieve lets every text of this member through as it is, up to [`PLAIN_BYTES_MAX`].
+pub fn is_plain(name: &str) -> bool {
+    HARMLESS.contains(name) && name != "principal"
+}
+
 /// Formats a time as the records of IAM do. Those of STS have one more comma.
 pub fn date(time: UnixMillis, service: &str) -> Value {
     let text = time.to_string();

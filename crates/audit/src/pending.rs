@@ -3,26 +3,17 @@
 use bytes::Bytes;
 use prost::{Message as _, encoding::encode_varint, length_delimiter_len};
 
-use crate::{BadBlock, Event, block, filter::id_term};
+use crate::{
+    BadBlock, Event, block,
+    fields::{put_bytes, put_number, put_with},
+    id_term,
+    packing::{PHRASES, pack},
+};
 
 /// Bytes of a row that holds several events.
 const ROW_BYTES: usize = 48 << 10;
 /// Bytes of a row from one step of a busy group.
 const USUAL_ROW_BYTES: usize = 16 << 10;
-/// Texts that many events have and no command has. Log entries point into them, so they never change.
-const PHRASES: &[u8] = b"UpdateAssumeRolePolicyCreateAccessKeyPermissionsBoundaryInstanceProfile\
-    AttachGroupPolicyDetachRolePolicyDeleteUserPolicyPutUserPolicyAddUserToGroupCreatePolicyVersion\
-    eu-central-1eu-west-1us-west-2us-east-2ap-southeast-1\
-    \x18\x01\"\x03iam*\x0dPut\n\x0bAssumedRole\x12AROAarn:aws:sts:::assumed-role/\
-    \n\x07IAMUser\x12\x15AIDA\n\x04Root\x12\x0c000000000001\x1a\x1earn:aws:iam::000000000001:root2\x04rootB\
-    :role/:group/:policy/arn:aws:iam::000000000001:user/\x1a\x05Allow*, statement 1\
-    {\"assumeRolePolicyDocument\":\"\\\"Principal\\\":{\\\"Service\\\":\\\"sts:AssumeRole\
-    \\\",\\\"Condition\\\":{\\\"StringEquals\\\":{\\\"\\\",\\n            \\\"\\\": \\\"\
-    {\"policyDocument\":\"{\\\"Version\\\":\\\"2012-10-17\\\",\\\"Statement\\\":[{\\\"Sid\\\":\\\"\
-    \\\",\\\"Effect\\\":\\\"Allow\\\",\\\"Action\\\":\\\"s3:GetObject\\\",\\\"Resource\\\":\\\"arn:aws:s3:::\
-    \\\"}]}\",\"policyName\":\"\",\"policyArn\":\"\",\"groupName\":\"\",\"roleName\":\"\
-    \",\"requestId\":\"\",\"userName\":\"\",\"tags\":[{\"key\":\"\",\"value\":\"\
-    \xba\x01\x1eTLSv1.3 TLS_AES_128_GCM_SHA256\xba\x01\x1eTLSv1.3 TLS_AES_256_GCM_SHA384\xc2\x01";
 
 crate::messages! {
     /// An event that must not be lost.
@@ -43,6 +34,19 @@ crate::messages! {
         command_bytes: u64 = (uint64, tag = "7");
         /// True if fixed phrases stand before those bytes in the dictionary.
         has_phrases: bool = (bool, tag = "8");
+        /// In a log entry: the event's [`id_term`]; 0: voters must copy the event out of the log.
+        id_term: u64 = (uint64, tag = "9");
+    }
+    /// A row of the store that names log entries with events.
+    Held {
+        /// The voter's time when it applied them, in milliseconds since the Unix epoch.
+        time: u64 = (uint64, tag = "1");
+        /// Their log indexes.
+        indexes: Vec<u64> = (uint64, repeated, tag = "2");
+        /// The node that was called for each.
+        nodes: Vec<u64> = (uint64, repeated, tag = "3");
+        /// The [`id_term`] of each event.
+        id_terms: Vec<i64> = (sfixed64, repeated, tag = "4");
     }
     /// A row of the store.
     PendingRow {
@@ -153,20 +157,87 @@ struct Head {
     account: u64,
 }
 
-impl Pending {
-    /// Packs the event against its encoded command, which has the same caller and parameters.
-    /// Voters of older builds can't read one that `has_phrases`.
-    pub fn pack_against(&mut self, command: &[u8], has_phrases: bool) {
-        let dictionary = [if has_phrases { PHRASES } else { &[] }, command].concat();
-        let packed = lz4_flex::block::compress_prepend_size_with_dict(&self.event, &dictionary);
-        if packed.len() < self.event.len() {
-            (self.event, self.packed) = (Bytes::new(), packed.into());
-            (self.command_bytes, self.has_phrases) = (command.len() as u64, has_phrases);
-        }
+/// The fields of a [`Pending`] that a voter reads when it applies the entry.
+#[derive(prost::Message)]
+struct Label {
+    #[prost(uint64, tag = "2")]
+    node: u64,
+    #[prost(uint64, tag = "9")]
+    id_term: u64,
+}
+
+impl Held {
+    /// Adds an entry that carries this encoded [`Pending`]. False if that names no id.
+    pub fn add(&mut self, index: u64, carried: &[u8]) -> bool {
+        let Ok(Label { node, id_term: id_term @ 1.. }) = Label::decode(carried) else {
+            return false;
+        };
+        self.indexes.push(index);
+        self.nodes.push(node);
+        self.id_terms.push(id_term.cast_signed());
+        true
     }
 
-    /// The event's entry in [`Index::ids`](crate::Index::ids); `None`: it can't be read.
-    pub fn id_term(&self) -> Option<i64> {
+    /// The index, the node and the term of each entry.
+    pub fn entries(&self) -> impl Iterator<Item = (u64, u64, i64)> {
+        let all = self.indexes.iter().zip(&self.nodes).zip(&self.id_terms);
+        all.map(|((index, node), term)| (*index, *node, *term))
+    }
+}
+
+/// The forms of an event in a log entry. A voter that reads one reads all earlier ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Form {
+    /// As it is encoded.
+    Plain,
+    /// Packed against its command, which has the same caller and parameters.
+    Packed,
+    /// Packed against fixed phrases too.
+    Phrased,
+    /// The same, with the term of its id beside it.
+    Labeled,
+}
+
+/// An event on its way into a log entry.
+#[derive(Clone, Copy, Debug)]
+pub struct Carried<'a> {
+    /// The encoded event.
+    pub event: &'a [u8],
+    /// Its [`id_term`].
+    pub id_term: i64,
+    /// The node that was called.
+    pub node: u64,
+}
+
+impl Carried<'_> {
+    /// Bytes that an entry grows by at most, besides the event's own.
+    pub const OVERHEAD_BYTES: usize = 64;
+
+    /// Appends it to an encoded command as a [`Pending`], in the field with this tag.
+    pub fn append_to(self, entry: &mut Vec<u8>, tag: u32, form: Form) {
+        let (command_bytes, has_phrases) = (entry.len(), form >= Form::Phrased);
+        put_with(entry, tag, |entry| {
+            put_number(entry, 2, self.node);
+            if form >= Form::Labeled {
+                put_number(entry, 9, self.id_term.cast_unsigned());
+            }
+            let start = entry.len();
+            if form >= Form::Packed {
+                put_with(entry, 6, |entry| pack(entry, command_bytes, has_phrases, self.event));
+                put_number(entry, 7, command_bytes as u64);
+                put_number(entry, 8, has_phrases.into());
+            }
+            if !(1..self.event.len()).contains(&(entry.len() - start)) {
+                entry.truncate(start);
+                put_bytes(entry, 1, self.event);
+            }
+        });
+    }
+}
+
+impl Pending {
+    /// The [`id_term`] of its event; `None`: that can't be read.
+    pub fn event_term(&self) -> Option<i64> {
         Head::decode(self.event.clone()).ok().map(|head| id_term(head.account, &head.id))
     }
 
@@ -189,13 +260,20 @@ impl Pending {
 mod tests {
     use super::*;
 
+    /// An entry, and what it carries.
+    fn carried(command: &[u8], event: &[u8], form: Form) -> (Vec<u8>, Pending) {
+        let mut entry = command.to_vec();
+        Carried { event, id_term: -7, node: 2 }.append_to(&mut entry, 1, form);
+        let pending = PendingRow::decode(&entry[command.len()..]).unwrap().events.remove(0);
+        (entry, pending)
+    }
+
     #[test]
     fn an_entry_gives_its_event_back_in_all_forms_and_within_its_bound() {
         let command: Vec<u8> = (0..=u8::MAX).collect();
         let plain = Pending { event: command.clone().into(), node: 2, ..Pending::default() };
-        let (mut packed, mut phrased) = (plain.clone(), plain.clone());
-        packed.pack_against(&command, false);
-        phrased.pack_against(&command, true);
+        let [packed, phrased] =
+            [Form::Packed, Form::Phrased].map(|form| carried(&command, &command, form).1);
         assert!(packed.encoded_len().max(phrased.encoded_len()) < 40);
         let mut rows = PendingRows::default();
         let mut add = |form: &Pending, command: &[u8], bytes_max| {

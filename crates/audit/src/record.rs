@@ -1,5 +1,7 @@
 //! Formats an event as `CloudTrail` does, field by field.
 
+use std::borrow::Cow;
+
 use serde_json::{Map, Value, json};
 use tidegate_authn::merkle;
 use tidegate_policy::UnixMillis;
@@ -102,11 +104,19 @@ fn decision(check: &Check) -> Value {
     }))
 }
 
+/// The `eventSource` of a service.
+pub(crate) fn source(service: &str) -> Cow<'static, str> {
+    match service {
+        "iam" => "iam.amazonaws.com".into(),
+        "tidegate" => "tidegate.dev".into(),
+        _ => [service, ".amazonaws.com"].concat().into(),
+    }
+}
+
 impl Event {
     /// The value of `eventSource`. Tools make the prefix of an action from it.
     pub fn source(&self) -> String {
-        let domain = if self.service == "tidegate" { "dev" } else { "amazonaws.com" };
-        [&self.service, ".", domain].concat()
+        source(&self.service).into_owned()
     }
 
     fn type_name(&self) -> &'static str {

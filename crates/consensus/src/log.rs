@@ -18,7 +18,7 @@ use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
-    row,
+    holds, row,
     tail::{self, Tail},
     types::{Entry, LogId, Types, Vote},
     wire::{self, EntryW, LogIdW, VoteW},
@@ -26,6 +26,8 @@ use crate::{
 
 /// Entries that one read gives at most; openraft asks again.
 const READ_MAX: u64 = 4_096;
+/// A purge deletes so many indexes without looking whether they have entries.
+const BLIND_MAX: u64 = 1 << 17;
 /// Bytes of entries that one append to a peer carries at most: below the transport's message limit.
 const APPEND_BYTES: usize = 2 << 20;
 
@@ -89,12 +91,29 @@ impl GroupLog {
         Ok(())
     }
 
+    /// Removes the entries from `from` to `to`, mostly without reading them.
+    fn remove_purged(&self, from: u64, to: u64, batch: &mut Batch) -> io::Result<()> {
+        let (start, end) = (self.log_key(from), self.log_key(to));
+        let first =
+            self.store.engine().scan(Tree::Log, Bound::Included(&start), Bound::Included(&end), 1);
+        let Some((_, first)) = first.map_err(io_error)?.pop() else { return Ok(()) };
+        let first = read_row(&first)?.log_id.index;
+        if to.saturating_sub(first) > BLIND_MAX {
+            // A snapshot has come from far beyond the log's end, or beyond its held entries.
+            return self.remove(first, to, batch);
+        }
+        for index in first..=to {
+            batch.delete(Tree::Log, self.log_key(index));
+        }
+        Ok(())
+    }
+
     fn apply(&self, batch: &Batch) -> io::Result<()> {
         self.store.engine().apply(batch).map_err(io_error)
     }
 }
 
-fn read_row(row: &Bytes) -> io::Result<Entry> {
+pub(crate) fn read_row(row: &Bytes) -> io::Result<Entry> {
     wire::read_entry(row::open::<EntryW>(row)?).map_err(io_error)
 }
 
@@ -143,10 +162,10 @@ impl RaftLogStorage<Types> for GroupLog {
         let purged = purged.map(wire::read_log_id);
         let prefix = NodeStore::group_key(self.group, &[]);
         let last = self.store.engine().last(Tree::Log, &prefix).map_err(io_error)?;
-        let last = match last {
-            Some((_, row)) => Some(read_row(&row)?.log_id()),
-            None => purged,
-        };
+        let last = last.map(|(_, row)| read_row(&row)).transpose()?.map(|entry| entry.log_id());
+        // Held entries stay behind a purge.
+        let last = last.filter(|last| purged.is_none_or(|purged| last.index > purged.index));
+        let last = last.or(purged);
         Ok(LogState { last_purged_log_id: purged, last_log_id: last })
     }
 
@@ -209,19 +228,15 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let mut batch = Batch::default();
         batch.put(Tree::Meta, self.meta_key("purged"), row::seal(&wire::log_id(&log_id)));
-        // A log has no gaps, so its first row names all others, and nobody reads them.
-        let last = self.log_key(log_id.index);
-        let engine = self.store.engine();
-        let first =
-            engine.scan(Tree::Log, Bound::Included(&self.log_key(0)), Bound::Included(&last), 1);
-        match (first.map_err(io_error)?.first(), engine.get(Tree::Log, &last).map_err(io_error)?) {
-            (Some((_, first)), Some(_)) => {
-                for index in read_row(first)?.log_id.index..=log_id.index {
-                    batch.delete(Tree::Log, self.log_key(index));
+        let upto = log_id.index;
+        match holds::held(self.group, &self.store)? {
+            None => self.remove_purged(0, upto, &mut batch)?,
+            Some(held) => {
+                if let Some(before) = held.start().checked_sub(1) {
+                    self.remove_purged(0, before.min(upto), &mut batch)?;
                 }
+                self.remove_purged(held.end().saturating_add(1), upto, &mut batch)?;
             }
-            // A snapshot has come from far beyond its end.
-            _ => self.remove(0, log_id.index, &mut batch)?,
         }
         self.tail.lock().purge(log_id.index);
         self.apply(&batch)

@@ -80,6 +80,8 @@ pub struct AccountState {
     pub(crate) trusts: OrdMap<Arc<str>, Trust>,
     pub(crate) policies: OrdMap<Arc<str>, Arc<PolicyState>>,
     pub(crate) inline: OrdMap<(EntityKind, Arc<str>, Arc<str>), Arc<Inline>>,
+    /// The keys of those inline policies that allow granting rights. Few do.
+    pub(crate) granting: Edges,
     pub(crate) attachments: Edges,
     /// (user, group).
     pub(crate) memberships: OrdSet<(Arc<str>, Arc<str>)>,
@@ -118,6 +120,7 @@ impl AccountState {
             trusts: OrdMap::new(),
             policies: OrdMap::new(),
             inline: OrdMap::new(),
+            granting: OrdSet::new(),
             attachments: OrdSet::new(),
             memberships: OrdSet::new(),
             access_keys: OrdMap::new(),
@@ -344,12 +347,14 @@ impl AccountState {
             Key::PolicyVersion(_, n, number) => self.absorb_version(n, *number, value)?,
             Key::Inline(_, kind, entity, n) => {
                 let at = (*kind, arc(entity), arc(n));
-                match value.map(read::<InlinePolicy>).transpose()? {
-                    Some(value) => {
-                        let source = inline_source(*kind, &arc(entity), &value.name);
-                        let compiled = compiled(&value.document, PolicyKind::Identity, source);
-                        self.inline.insert(at, Arc::new(Inline { value, compiled }));
-                    }
+                let inline = value.map(read::<InlinePolicy>).transpose()?.map(|value| {
+                    let source = inline_source(*kind, &arc(entity), &value.name);
+                    let compiled = compiled(&value.document, PolicyKind::Identity, source);
+                    Arc::new(Inline { value, compiled })
+                });
+                self.note_granting(&at, inline.as_ref().and_then(|it| it.compiled.as_ref()));
+                match inline {
+                    Some(inline) => drop(self.inline.insert(at, inline)),
                     None => drop(self.inline.remove(&at)),
                 }
             }

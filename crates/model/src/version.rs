@@ -12,6 +12,7 @@
 //! | 5 | the log holds the circumstances of a call in fewer bytes ([`SHORT_ENTRIES`]), policies may say what AWS takes and older builds refused ([`WIDE_POLICIES`]), and are compared with a call as AWS was measured to do ([`MEASURED_COMPARISONS`]); MFA devices of one name may have different paths ([`PATHS_OF_DEVICES`]); the operator raises quotas ([`RAISED_QUOTAS`]); more services have roles ([`MORE_SERVICES`]); accounts import hardware tokens ([`HARDWARE_TOKENS`]) and add sinks ([`AUDIT_SINKS`]); only voters speak for an account ([`VOTERS_SPEAK`]) |
 //! | 6 | people sign in ([`SIGN_IN`]); accounts may have 10,000 users and groups ([`LARGE_ACCOUNTS`]); the log holds audit events packed ([`PACKED_EVENTS`]) |
 //! | 7 | audit events in the log are shorter ([`PHRASED_EVENTS`]) |
+//! | 8 | voters leave audit events in the log until the trail has them, and the trail keeps ids in buckets ([`HELD_EVENTS`]) |
 //!
 //! What a build does not know of a record it carries along ([`carry`]). New fields stand last in their message: so two builds write the
 //! same bytes, the one that knows a field and the one that carries it.
@@ -23,7 +24,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use crate::{Key, federation, record, region, resource};
 
 /// The version that this build applies at most.
-pub const APPLY_VERSION: u32 = 7;
+pub const APPLY_VERSION: u32 = 8;
 
 /// From this version on users carry who made them.
 pub const CREATED_BY: u32 = 2;
@@ -60,6 +61,9 @@ pub const VOTERS_SPEAK: u32 = 5;
 pub const PACKED_EVENTS: u32 = 6;
 /// From this version on every voter knows the fixed phrases that such an event may point into.
 pub const PHRASED_EVENTS: u32 = 7;
+/// From this version on voters hold the entries of audit events and keep no copy, and nodes index ids in buckets.
+/// An older build would find neither in its own files.
+pub const HELD_EVENTS: u32 = 8;
 /// From this version on people can sign in.
 pub const SIGN_IN: u32 = 6;
 /// From this version on the operator can allow more users and groups than AWS does.

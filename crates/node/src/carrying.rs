@@ -435,9 +435,8 @@ pub(crate) fn as_from(parts: &mut Parts, source: Option<IpAddr>, region: Option<
 }
 
 /// The region whose endpoint a client called: that of this node, or of the one that carried the call.
-pub(crate) fn endpoint(core: &Core, parts: &Parts) -> String {
-    let carried = parts.extensions.get::<CameTo>().map(|region| region.0.clone());
-    carried.unwrap_or_else(|| core.region.to_string())
+pub(crate) fn endpoint<'a>(core: &'a Core, parts: &'a Parts) -> &'a str {
+    parts.extensions.get::<CameTo>().map_or(core.region.as_str(), |region| &region.0)
 }
 
 #[cfg(test)]

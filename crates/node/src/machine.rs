@@ -402,7 +402,7 @@ impl Machine for GroupMachine {
         let origin = self.origin;
         let (mut responses, mut frames) = (Vec::with_capacity(entries.len()), Vec::new());
         let (mut records, mut local) = (Vec::new(), Vec::new());
-        let mut events = Applying::default();
+        let mut events = Applying::of(self.group);
         for Committed { at, payload } in entries {
             let envelope = payload.as_ref().map(Envelope::from_bytes).transpose();
             // An envelope that can't be read changes nothing, and is refused in the same way at every voter.
@@ -413,7 +413,7 @@ impl Machine for GroupMachine {
             };
             let applied = self.applied(&mut inner.state, *at, &envelope, &records)?;
             let carried = (payload.as_deref().unwrap_or_default(), envelope.audit);
-            events.add(carried, (self.group, at.index), &applied.outcome);
+            events.add(carried, at.index, &applied.outcome);
             responses.push(applied.outcome.encode_to_vec().into());
             let trace = (!envelope.trace.is_empty()).then_some(envelope.trace);
             add_to(&mut frames, origin, at.index, &applied.records, trace);

@@ -1,5 +1,6 @@
 //! Commands as data; and the invariant: the state after applying is the fold of its records.
 
+mod administrator;
 mod lifecycle;
 mod needs;
 mod policies;

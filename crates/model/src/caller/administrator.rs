@@ -18,6 +18,8 @@ const GRANTING: [&str; 7] = [
 ];
 /// Holders of a managed policy that are looked at.
 const HOLDERS_MAX: usize = 64;
+/// So many granting policies are compared one by one.
+const FEW: usize = 8;
 
 fn grants(policy: &Arc<CompiledPolicy>) -> bool {
     static ASKED: LazyLock<(Principal, Vec<Action>, Context)> = LazyLock::new(|| {
@@ -40,8 +42,8 @@ impl AccountState {
         ];
         if let Some((_, kind)) = kinds.into_iter().find(|(word, _)| start.ends_with(word)) {
             // Few can grant, so the whole ARN is seldom compared.
-            let name = path.rsplit('/').next().unwrap_or_default().to_ascii_lowercase();
-            return self.can_grant(kind, &name) && self.named(arn).is_some();
+            let name = path.rsplit('/').next().unwrap_or_default();
+            return self.can_grant(kind, name) && self.named(arn).is_some();
         }
         self.grants_rights(arn)
             || self
@@ -55,9 +57,38 @@ impl AccountState {
         arn.contains(":policy/") && self.managed(arn).iter().any(grants)
     }
 
+    /// Keeps [`Self::granting`] in step with an inline policy; `None`: it is gone, or can't be read.
+    pub(crate) fn note_granting(
+        &mut self,
+        key: &(EntityKind, Arc<str>, Arc<str>),
+        policy: Option<&Arc<CompiledPolicy>>,
+    ) {
+        if policy.is_some_and(grants) {
+            self.granting.insert(key.clone());
+        } else if self.granting.contains(key) {
+            self.granting.remove(key);
+        }
+    }
+
+    /// True if an inline policy of the entity allows granting rights.
+    fn grants_inline(&self, kind: EntityKind, name: &str) -> bool {
+        let is_its = |(of, entity, _): &(EntityKind, Arc<str>, Arc<str>)| {
+            *of == kind && entity.eq_ignore_ascii_case(name)
+        };
+        if self.granting.len() <= FEW {
+            return !self.granting.is_empty() && self.granting.iter().any(is_its);
+        }
+        let from = (kind, name.to_ascii_lowercase().into(), Arc::default());
+        self.granting.range(from..).next().is_some_and(is_its)
+    }
+
+    /// A search in an empty set has its price too, and every change of a policy asks twice.
     fn can_grant(&self, kind: EntityKind, name: &str) -> bool {
-        self.policies_of(kind, name).iter().any(grants)
-            || kind == EntityKind::User
+        let has_groups = kind == EntityKind::User && !self.memberships.is_empty();
+        self.grants_inline(kind, name)
+            || !self.attachments.is_empty()
+                && self.attached(kind, name).any(|arn| self.managed(arn).iter().any(grants))
+            || has_groups
                 && self.groups_of(name).any(|group| self.can_grant(EntityKind::Group, group))
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use tidegate_audit::{Attribute, Event};
+use tidegate_audit::{Attribute, Event, Who};
 
 use super::DAY_MILLIS;
 
@@ -49,11 +49,25 @@ impl Budget {
     }
 }
 
-/// The owner of a caller's own bucket. All sessions of a role have one.
-fn principal(event: &Event) -> u64 {
-    let who = &event.identity;
-    let id = if who.issuer_id.is_empty() { &who.principal_id } else { &who.issuer_id };
-    Attribute::Principal.term(event.account, id).cast_unsigned()
+/// The buckets that pay for an event.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Payer {
+    pub(super) account: u64,
+    /// The owner of the caller's own bucket; `None`: the account's bucket for decisions pays alone.
+    principal: Option<u64>,
+    /// The time of the event.
+    pub(super) time: u64,
+}
+
+impl Payer {
+    pub(super) fn nobody(time: u64) -> Self {
+        Self { time, ..Self::default() }
+    }
+
+    pub(super) fn of(account: u64, who: &Who<'_>, time: u64) -> Self {
+        let principal = Attribute::Principal.term(account, who.principal()).cast_unsigned();
+        Self { account, principal: Some(principal), time }
+    }
 }
 
 #[derive(Debug)]
@@ -97,14 +111,14 @@ impl Backlog {
         }
     }
 
-    /// False if a call must be throttled, since its caller or account has written too much. The root
-    /// user and a quarantine get past the account's bucket: they end such a flood.
-    pub(super) fn admits(&mut self, event: &Event) -> bool {
-        let is_remedy = event.identity.kind == "Root" || event.name == "Quarantine";
-        let admits = self.principals.has_room(principal(event), event.time)
-            && (is_remedy || self.accounts.has_room(event.account, event.time));
+    /// False if a call must be throttled, since its caller or account has written too much. A remedy
+    /// gets past the account's bucket: the root user or a quarantine ends such a flood.
+    pub(super) fn admits(&mut self, payer: Payer, is_remedy: bool) -> bool {
+        let Payer { account, principal, time } = payer;
+        let admits = principal.is_none_or(|principal| self.principals.has_room(principal, time))
+            && (is_remedy || self.accounts.has_room(account, time));
         if !admits {
-            *self.throttled.entry(event.account).or_default() += 1;
+            *self.throttled.entry(account).or_default() += 1;
         }
         admits
     }
@@ -114,14 +128,13 @@ impl Backlog {
         self.principals.full_at.retain(|_, at| *at / 1_000 > now);
     }
 
-    fn keep(&mut self, event: &Event, bytes: usize) {
-        if self.buffer.capacity() < bytes {
-            self.buffer = BytesMut::with_capacity(bytes.max(BUFFER_BYTES));
+    fn keep(&mut self, event: &[u8]) {
+        if self.buffer.capacity() < event.len() {
+            self.buffer = BytesMut::with_capacity(event.len().max(BUFFER_BYTES));
         }
-        // A growing buffer has room for any message.
-        let _room = event.encode(&mut self.buffer);
+        self.buffer.extend_from_slice(event);
         self.events.push(self.buffer.split().freeze());
-        self.bytes += bytes + INDEX_BYTES;
+        self.bytes += event.len() + INDEX_BYTES;
     }
 
     /// Adds the event of a try to sign in. Gives false if it has no room.
@@ -132,33 +145,40 @@ impl Backlog {
             && self.tries.has_room(owner, event.time);
         if has_room {
             self.tries.spend(owner, bytes, event.time);
-            self.keep(event, bytes);
+            self.keep(&event.encode_to_vec());
         }
         has_room
     }
 
     /// Adds an event. A vital one is that of a change, of credentials or of an alarm.
     pub(super) fn push(&mut self, event: &Event, is_vital: bool) {
-        let bytes = event.encoded_len();
+        let mut payer = Payer::of(event.account, &event.identity.who(), event.time);
+        payer.principal.take_if(|_| event.is_data);
+        self.push_encoded(&event.encode_to_vec(), payer, is_vital);
+    }
+
+    /// The same for an encoded event.
+    pub(super) fn push_encoded(&mut self, event: &[u8], payer: Payer, is_vital: bool) {
+        let Payer { account, principal, time } = payer;
         let has_room = if is_vital {
             self.bytes < BYTES_MAX
         } else {
             self.bytes < BYTES_MAX / 2
                 && !self.is_low
-                && (!event.is_data || self.decisions.has_room(event.account, event.time))
+                && (principal.is_some() || self.decisions.has_room(account, time))
         };
-        if has_room && event.is_data {
-            self.decisions.spend(event.account, bytes, event.time);
-        } else if has_room {
-            self.accounts.spend(event.account, bytes, event.time);
-            self.principals.spend(principal(event), bytes, event.time);
-        }
-        if has_room {
-            self.keep(event, bytes);
-        } else {
-            *self.dropped.entry(event.account).or_default() += 1;
+        if !has_room {
+            *self.dropped.entry(account).or_default() += 1;
             self.gap += 1;
+            return;
         }
+        if let Some(principal) = principal {
+            self.accounts.spend(account, event.len(), time);
+            self.principals.spend(principal, event.len(), time);
+        } else {
+            self.decisions.spend(account, event.len(), time);
+        }
+        self.keep(event);
     }
 
     pub(super) fn is_crowded(&self) -> bool {
@@ -193,8 +213,14 @@ mod tests {
         let mut backlog = Backlog::new(100_000);
         let mut flood = |account, who, time| {
             let event = event(account, who, time);
+            let payer = Payer::of(account, &event.identity.who(), time);
             (0..500)
-                .filter(|_| backlog.admits(&event).then(|| backlog.push(&event, false)).is_some())
+                .filter(|_| {
+                    backlog
+                        .admits(payer, who == "Root")
+                        .then(|| backlog.push(&event, false))
+                        .is_some()
+                })
                 .count()
         };
         let admitted = [

@@ -20,22 +20,27 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::{Map, Value};
 use tidegate_audit::{
-    Event, Failure, Identity, Pending, alarms, cut,
+    Carried, Event, Failure, Form, Identity, Number, Sketch, Text, Who, alarms, id_term,
     members::{self, Sieve},
-    uuid, with_uuid,
+    start_of, uuid, with_uuid,
 };
 use tidegate_authn::merkle;
 use tidegate_consensus::ENTRY_MAX;
 use tidegate_model::{
     AccountState, Command, Envelope,
-    version::{PACKED_EVENTS, PHRASED_EVENTS},
+    version::{HELD_EVENTS, PACKED_EVENTS, PHRASED_EVENTS},
 };
 use tidegate_proto::peer::v1::Arrival;
 use tidegate_query::{Code, Refusal};
 use tidegate_replica::GroupId;
 use tidegate_service::{Caller, Reason, ServiceError};
 
-use super::{check_writable, facts, now, operator, pending, unrecorded};
+use super::{
+    backlog::Payer,
+    check_writable,
+    facts::{self, Named},
+    now, operator, pending, unrecorded,
+};
 use crate::{carrying, core::Core, dial::PeerIdentity, operations, upgrade};
 
 /// The header of an answer that names its event.
@@ -45,7 +50,7 @@ const CARRIED_MILLIS: u64 = 60_000;
 /// A call waits so many times, each this long, for room in the backlog.
 const CROWDED: (u32, Duration) = (100, Duration::from_millis(10));
 /// Most events take no more bytes in a log entry.
-const USUAL_PACKED_BYTES: usize = 256;
+const USUAL_PACKED_BYTES: usize = 320;
 /// The code of a call whose client has hung up.
 const CANCELED: &str = "RequestCanceled";
 
@@ -59,9 +64,11 @@ tokio::task_local! {
 /// An event while its call runs.
 #[derive(Debug, Default)]
 struct Draft {
-    event: Event,
-    request: Members,
-    response: Members,
+    event: Sketch,
+    /// Its account is 0 until the caller is known.
+    payer: Payer,
+    request: Named,
+    response: Named,
     sieve: Sieve,
     /// The caller's account as the call found it.
     state: Option<Arc<AccountState>>,
@@ -82,14 +89,15 @@ fn with<T>(change: impl FnOnce(&mut Draft) -> T) -> Option<T> {
 
 /// Sets one of Tidegate's own facts.
 pub(crate) fn note(name: &str, value: &dyn core::fmt::Display) {
-    with(|draft| draft.event.note(name, value.to_string()));
+    with(|draft| draft.event.note(name, value));
 }
 
 /// Names the operation.
 pub(crate) fn name(service: &str, operation: &str) {
     with(|Draft { event, .. }| {
-        (event.service, event.name) = (service.to_owned(), cut(operation));
-        event.read_only = facts::is_read(operation);
+        event.set_text(Text::Service, service);
+        event.set_text(Text::Name, start_of(operation));
+        event.set_number(Number::ReadOnly, facts::is_read(operation).into());
     });
 }
 
@@ -98,59 +106,58 @@ pub(crate) fn name(service: &str, operation: &str) {
 /// # Errors
 /// `Overloaded`: the caller or its account has written too much. The call is only counted.
 pub(crate) fn identify(core: &Core, caller: &mut Caller) -> Result<(), ServiceError> {
-    let named = with(|draft| {
+    let vouched = with(|draft| {
         if let Some(days) = facts::quiet_days(core, caller) {
-            draft.event.note(alarms::QUIET, days.to_string());
+            draft.event.note(alarms::QUIET, &days);
         }
         draft.state = Some(Arc::clone(&caller.state));
         caller.witness = Some(|action, resource, decision| {
-            with(|draft| draft.event.add_check(facts::check(action, resource, decision)));
+            with(|draft| facts::add_check(&mut draft.event, action, resource, decision));
         });
+        draft.vouch(core, caller.account.as_u64(), &facts::who(caller))
     });
-    named.map_or(Ok(()), |()| vouch(core, caller.account.as_u64(), facts::identity(caller)))
+    vouched.unwrap_or(Ok(()))
 }
 
 /// The same for a caller whom an identity provider or an instance's secret has proven.
+#[expect(clippy::needless_pass_by_value, reason = "every caller makes the identity for it")]
 pub(crate) fn vouch(core: &Core, account: u64, identity: Identity) -> Result<(), ServiceError> {
-    let is_throttled = with(|draft| {
-        (draft.event.account, draft.event.identity) = (account, identity);
-        draft.is_over = !core.trail.backlog.lock().admits(&draft.event);
-        draft.is_over
-    });
-    if is_throttled == Some(true) {
-        return Err(ServiceError::new(
-            Reason::Overloaded,
-            "too many calls for the audit trail: see the setting audit.daily_bytes_max",
-        ));
-    }
-    Ok(())
+    with(|draft| draft.vouch(core, account, &identity.who())).unwrap_or(Ok(()))
 }
 
 /// Notes the request, as `read` passes it through the sieve.
 pub(crate) fn request(read: impl FnOnce(&mut Sieve) -> Members) {
     with(|draft| {
-        draft.request = read(&mut draft.sieve);
-        draft.event.request = members::written(&draft.request);
+        let members = read(&mut draft.sieve);
+        draft.request = Named::of_request(&members);
+        draft.event.set_text(Text::Request, &members::written(&members));
+    });
+}
+
+/// The same for a short request of [plain](members::is_plain) texts, in the order of their names.
+pub(crate) fn plain_request(members: &[(&str, &str)]) {
+    with(|draft| {
+        draft.request = Named::of(members.iter().copied());
+        draft.event.set_plain_request(members);
     });
 }
 
 /// The same for the answer.
 pub(crate) fn response(read: impl FnOnce(&mut Sieve) -> Members) {
     with(|draft| {
-        if facts::keeps_answer(&draft.event.name) {
+        if facts::keeps_answer(draft.event.text(Text::Name)) {
             let mut sieve = Sieve::default();
-            draft.response = read(&mut sieve);
+            let mut members = read(&mut sieve);
             // IAM answers with the policies of an entity percent-encoded.
-            for (name, value) in
-                draft.response.values_mut().filter_map(Value::as_object_mut).flatten()
-            {
+            for (name, value) in members.values_mut().filter_map(Value::as_object_mut).flatten() {
                 if let ("assumeRolePolicyDocument" | "document", Value::String(text)) =
                     (&**name, value)
                 {
                     *text = tidegate_query::percent_encoded(text);
                 }
             }
-            draft.event.response = members::written(&draft.response);
+            draft.response = Named::of_response(&members);
+            draft.event.set_text(Text::Response, &members::written(&members));
             draft.gives_secret = sieve.has_withheld();
         }
     });
@@ -197,25 +204,26 @@ pub(crate) fn entry(
         return Ok(bytes.into());
     }
     check_writable(core)?;
-    let event = with(|draft| {
+    with(|draft| {
         // STS only uses up a one-time code.
-        if draft.event.read_only || draft.event.service == "sts" {
-            return None;
+        if draft.is_read() || draft.event.text(Text::Service) == "sts" {
+            return;
         }
         draft.describe(core, true);
-        let event = draft.event.fitted(ENTRY_MAX.saturating_sub(bytes.len() + 64));
+        let room = ENTRY_MAX.saturating_sub(bytes.len() + Carried::OVERHEAD_BYTES);
+        let event = draft.event.fitted(room);
         draft.is_ordered = event.is_some();
-        event
+        let Some(event) = event else { return };
+        let form = match upgrade::version_of(&core.views.load(), group) {
+            HELD_EVENTS.. => Form::Labeled,
+            PHRASED_EVENTS => Form::Phrased,
+            PACKED_EVENTS => Form::Packed,
+            _ => Form::Plain,
+        };
+        let id_term = id_term(draft.payer.account, draft.event.id());
+        let carried = Carried { event: &event, id_term, node: core.me.0 };
+        carried.append_to(&mut bytes, Envelope::AUDIT_TAG, form);
     });
-    let Some(event) = event.flatten() else { return Ok(bytes.into()) };
-    let mut pending = Pending { event, node: core.me.0, ..Pending::default() };
-    let version = upgrade::version_of(&core.views.load(), group);
-    if version >= PACKED_EVENTS {
-        pending.pack_against(&bytes, version >= PHRASED_EVENTS);
-    }
-    let audit = pending.encode_to_vec().into();
-    // Protobuf reads two messages in a row as one.
-    Envelope { audit, ..Envelope::default() }.encode_raw(&mut bytes);
     Ok(bytes.into())
 }
 
@@ -227,6 +235,19 @@ pub(crate) fn arrive(core: &Core, parts: &mut Parts, peer: Option<&PeerIdentity>
             event_id: operations::draw(core).to_vec().into(),
             time: now(core),
             tls,
+        });
+    }
+}
+
+/// The same for a call that has begun without them: few calls over gRPC are carried.
+pub(crate) fn hand_on(parts: &mut Parts) {
+    if parts.extensions.get::<Arrival>().is_none() {
+        with(|Draft { event, .. }| {
+            parts.extensions.insert(Arrival {
+                event_id: Bytes::copy_from_slice(event.id()),
+                time: event.number(Number::Time),
+                tls: event.text(Text::Tls).to_owned(),
+            });
         });
     }
 }
@@ -263,6 +284,25 @@ pub(crate) fn named_key(parts: &Parts) -> &str {
 }
 
 impl Draft {
+    fn is_read(&self) -> bool {
+        self.event.number(Number::ReadOnly) != 0
+    }
+
+    fn vouch(&mut self, core: &Core, account: u64, who: &Who<'_>) -> Result<(), ServiceError> {
+        self.event.set_who(who);
+        self.event.set_number(Number::Account, account);
+        self.payer = Payer::of(account, who, self.payer.time);
+        let is_remedy = who.kind == "Root" || self.event.text(Text::Name) == "Quarantine";
+        self.is_over = !core.trail.backlog.lock().admits(self.payer, is_remedy);
+        if self.is_over {
+            return Err(ServiceError::new(
+                Reason::Overloaded,
+                "too many calls for the audit trail: see the setting audit.daily_bytes_max",
+            ));
+        }
+        Ok(())
+    }
+
     /// Derives resources, the other account and the facts for alarms from what is known by now.
     fn describe(&mut self, core: &Core, succeeds: bool) {
         let event = &mut self.event;
@@ -271,10 +311,9 @@ impl Draft {
             facts::add_resources(event, self.state.as_deref(), &self.request);
         }
         facts::add_resources(event, None, &self.response);
-        event.shared_with =
-            facts::other_account(event, [&self.request, &self.response], || operator(core))
-                .unwrap_or(0);
-        let is_open = succeeds && !event.facts.contains_key(alarms::ADMINISTRATOR);
+        let other = facts::other_account(event, [&self.request, &self.response], || operator(core));
+        event.set_number(Number::SharedWith, other.unwrap_or(0));
+        let is_open = succeeds && !event.has_fact(alarms::ADMINISTRATOR);
         if let Some(before) = self.state.as_ref().filter(|_| is_open) {
             // The first call sees the account before the change, the second one after it.
             let view = core.views.load();
@@ -283,20 +322,22 @@ impl Draft {
     }
 
     fn fail(&mut self, code: &str, message: &str) {
-        // The change may take effect all the same. The voters then record that under the first id.
-        if matches!(code, CANCELED | "ServiceUnavailable" | "InternalFailure") {
-            if self.event.request_id.is_empty() {
-                self.event.request_id = uuid(&self.event.id);
+        self.event.edit(|event| {
+            // The change may take effect all the same. The voters then record that under the first id.
+            if matches!(code, CANCELED | "ServiceUnavailable" | "InternalFailure") {
+                if event.request_id.is_empty() {
+                    event.request_id = uuid(&event.id);
+                }
+                event.id = event.derived_id(b"unknown");
             }
-            self.event.id = self.event.derived_id(b"unknown");
-        }
-        self.event.fail(code, self.sieve.message(message));
+            event.fail(code, self.sieve.message(message));
+        });
     }
 }
 
 /// Stores an event before its answer leaves. Only a session can still be refused: a change is made.
-async fn make_durable(core: &Core, event: &Event) -> Result<(), ServiceError> {
-    let is_session = facts::gives_session(&event.name);
+async fn make_durable(core: &Core, event: &Sketch) -> Result<(), ServiceError> {
+    let is_session = facts::gives_session(event.text(Text::Name));
     if is_session {
         check_writable(core)?;
     }
@@ -324,32 +365,35 @@ impl<'c> Call<'c> {
         request_id: &str,
     ) -> Self {
         let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
-        let text = |name| cut(&String::from_utf8_lossy(header(name)));
         let authorization = header(AUTHORIZATION);
-        let none = Arrival::default();
-        let Arrival { event_id, time, tls } = parts.extensions.get().unwrap_or(&none);
-        let id = if event_id.is_empty() || authorization.is_empty() {
-            operations::draw(core).to_vec().into()
-        } else if carrying::is_brought() {
-            // A carrier can't give one call the id of another.
-            merkle::leaf([&event_id[..], authorization]).into_iter().take(16).collect()
-        } else {
-            event_id.clone()
+        let arrival = parts.extensions.get::<Arrival>();
+        let mut event = match arrival.map(|arrival| &arrival.event_id[..]).unwrap_or_default() {
+            id if id.is_empty() || authorization.is_empty() => Sketch::new(&operations::draw(core)),
+            id if carrying::is_brought() => {
+                // A carrier can't give one call the id of another.
+                Sketch::new(merkle::leaf([id, authorization]).split_at(16).0)
+            }
+            id => Sketch::new(id),
         };
         let now = now(core);
-        let event = Event {
-            id,
-            time: if time.abs_diff(now) < CARRIED_MILLIS { *time } else { now },
-            region: region.to_owned(),
-            identity: Identity { access_key: cut(named_key(parts)), ..Identity::default() },
-            address: address.map(|address| address.to_string()).unwrap_or_default(),
-            user_agent: text(USER_AGENT),
-            request_id: request_id.to_owned(),
-            tls: cut(tls),
-            host: parts.uri.authority().map_or_else(|| text(HOST), |host| cut(host.as_str())),
-            ..Event::default()
-        };
-        Self { core, draft: Arc::new(Mutex::new(Draft { event, ..Draft::default() })) }
+        let time = arrival.map(|arrival| arrival.time);
+        let time = time.filter(|time| time.abs_diff(now) < CARRIED_MILLIS).unwrap_or(now);
+        event.set_number(Number::Time, time);
+        event.set_text(Text::Region, region);
+        if let Some(address) = address {
+            event.set_shown(Text::Address, &address);
+        }
+        event.set_text(Text::UserAgent, start_of(&String::from_utf8_lossy(header(USER_AGENT))));
+        event.set_text(Text::RequestId, request_id);
+        let own = || Some(&*parts.extensions.get::<PeerIdentity>()?.tls);
+        let tls = arrival.map(|arrival| &*arrival.tls).or_else(own);
+        event.set_text(Text::Tls, start_of(tls.unwrap_or_default()));
+        let host = parts.uri.authority().map(|host| host.as_str().into());
+        let host = host.unwrap_or_else(|| String::from_utf8_lossy(header(HOST)));
+        event.set_text(Text::Host, start_of(&host));
+        event.set_who(&Who { access_key: start_of(named_key(parts)), ..Who::default() });
+        let draft = Draft { event, payer: Payer::nobody(time), ..Draft::default() };
+        Self { core, draft: Arc::new(Mutex::new(draft)) }
     }
 
     /// Runs a part of the call.
@@ -364,7 +408,9 @@ impl<'c> Call<'c> {
 
     /// Gives the event of a call whose caller proved nothing, for the door to complete.
     pub(super) fn into_event(self) -> Event {
-        core::mem::take(&mut self.draft.lock().event)
+        let mut draft = self.draft.lock();
+        draft.is_over = true;
+        draft.event.event()
     }
 
     /// Notes a refusal that the door itself gives.
@@ -380,13 +426,14 @@ impl<'c> Call<'c> {
         let unnamed =
             || Refusal::new(Code::MalformedInput, "The call names no operation, or can't be read.");
         let refusal = (!succeeded).then(|| draft.refusal.take().unwrap_or_else(unnamed));
-        if let Some(refusal) = refusal.as_ref().filter(|_| draft.event.account == 0) {
-            count(self.core, &draft.event.address, &draft.event.identity.access_key, refusal.code);
+        if let Some(refusal) = refusal.as_ref().filter(|_| draft.payer.account == 0) {
+            let event = &draft.event;
+            count(self.core, event.text(Text::Address), event.who().access_key, refusal.code);
         }
-        if draft.is_over || draft.event.account == 0 {
+        if draft.is_over || draft.payer.account == 0 {
             return None;
         }
-        let is_dry = succeeded && draft.request.contains_key("validateOnly");
+        let is_dry = succeeded && draft.request.get(facts::DRY_RUN).is_some();
         draft.describe(self.core, succeeded && !is_dry);
         match refusal {
             Some(refusal) => {
@@ -395,16 +442,12 @@ impl<'c> Call<'c> {
             }
             None if is_dry => draft.fail("DryRunOperation", "The request would have succeeded."),
             // A carried call that comes twice begins two sessions.
-            None if facts::gives_session(&draft.event.name) => {
-                draft.event.id = operations::draw(self.core).to_vec().into();
+            None if facts::gives_session(draft.event.text(Text::Name)) => {
+                draft.event.set_id(&operations::draw(self.core));
             }
             None => {}
         }
-        Some(
-            succeeded
-                && !is_dry
-                && (draft.gives_secret || !(draft.event.read_only || draft.is_ordered)),
-        )
+        Some(succeeded && !is_dry && (draft.gives_secret || !(draft.is_read() || draft.is_ordered)))
     }
 
     /// Records the call, and names its event in the answer's headers.
@@ -418,19 +461,20 @@ impl<'c> Call<'c> {
     ) -> Result<(), ServiceError> {
         let Some(is_durable) = self.close(succeeded) else { return Ok(()) };
         let (core, trail) = (self.core, &self.core.trail);
-        let (mut event, is_ordered) = {
+        let (mut event, payer, is_ordered) = {
             let mut draft = self.draft.lock();
             draft.is_over = true;
-            (core::mem::take(&mut draft.event), draft.is_ordered)
+            (core::mem::take(&mut draft.event), draft.payer, draft.is_ordered)
         };
-        if let Ok(id) = with_uuid(&event.id, HeaderValue::from_str) {
+        if let Ok(id) = with_uuid(event.id(), HeaderValue::from_str) {
             answer.insert(&EVENT_ID, id);
         }
         let outcome = if is_durable { Box::pin(make_durable(core, &event)).await } else { Ok(()) };
         if let Err(error) = &outcome {
-            event.fail("ServiceUnavailable", &error.message);
+            event.edit(|event| event.fail("ServiceUnavailable", &error.message));
         }
-        trail.backlog.lock().push(&event, outcome.is_ok() && (is_durable || is_ordered));
+        let is_vital = outcome.is_ok() && (is_durable || is_ordered);
+        trail.backlog.lock().push_encoded(event.encoded(), payer, is_vital);
         for _ in 0..CROWDED.0 {
             if !trail.backlog.lock().is_crowded() || trail.is_failing.load(Ordering::Acquire) {
                 break;
@@ -445,11 +489,11 @@ impl<'c> Call<'c> {
 impl Drop for Call<'_> {
     fn drop(&mut self) {
         let draft = &mut *self.draft.lock();
-        if !draft.is_over && draft.event.account != 0 {
+        if !draft.is_over && draft.payer.account != 0 {
             draft.describe(self.core, false);
             draft.fail(CANCELED, "The client did not wait for the answer.");
-            let is_vital = !draft.event.read_only;
-            self.core.trail.backlog.lock().push(&draft.event, is_vital);
+            let mut backlog = self.core.trail.backlog.lock();
+            backlog.push_encoded(draft.event.encoded(), draft.payer, !draft.is_read());
         }
     }
 }

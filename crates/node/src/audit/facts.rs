@@ -1,11 +1,11 @@
 //! Derives the parts of an event from callers, requests and decisions.
 
-use core::fmt::Write as _;
+use core::fmt::{self, Display};
 
-use serde_json::{Value, json};
-use tidegate_audit::{Check, Event, Identity, alarms, cut, resource_type};
+use serde_json::json;
+use tidegate_audit::{Check, Event, Number, Sketch, Text, Who, alarms, cut, resource_type};
 use tidegate_model::{AccountState, EntityKind, Subject};
-use tidegate_policy::{Decision, PrincipalKind, StatementRef, wildcard_matches};
+use tidegate_policy::{Decision, PrincipalKind, wildcard_matches};
 use tidegate_proto::{common::v1::Evidence, decision::v1 as wire};
 use tidegate_service::Caller;
 
@@ -54,7 +54,7 @@ pub(crate) fn keeps_answer(operation: &str) -> bool {
     gives_session(operation) || !(is_read(operation) || operation == "CreateBackup")
 }
 
-pub(super) fn identity(caller: &Caller) -> Identity {
+pub(super) fn who(caller: &Caller) -> Who<'_> {
     let (principal, reference) = (&caller.resolved.principal, &caller.reference);
     let (kind, name, has_issuer) = match principal.kind {
         PrincipalKind::Root => ("Root", "root", false),
@@ -64,21 +64,21 @@ pub(super) fn identity(caller: &Caller) -> Identity {
     };
     let issuer_id =
         if principal.entity_id.is_empty() { caller.account.as_str() } else { &principal.entity_id };
-    let issuer = has_issuer.then(|| (principal.entity_arn.to_string(), issuer_id.to_owned()));
-    let (issuer_arn, issuer_id) = issuer.unwrap_or_default();
-    Identity {
-        kind: kind.to_owned(),
-        principal_id: principal.user_id.to_string(),
-        arn: principal.arn.to_string(),
+    let (issuer_arn, issuer_id) =
+        if has_issuer { (&*principal.entity_arn, issuer_id) } else { ("", "") };
+    Who {
+        kind,
+        principal_id: &principal.user_id,
+        arn: &principal.arn,
         account: reference.account,
-        access_key: reference.access_key.clone(),
-        name: name.to_owned(),
+        access_key: &reference.access_key,
+        name,
         issuer_arn,
         issuer_id,
         issued: reference.issued,
         has_mfa: reference.mfa_at.is_some(),
-        source_identity: reference.source_identity.clone(),
-        provider: reference.federation.as_ref().map(|f| f.provider.clone()).unwrap_or_default(),
+        source_identity: &reference.source_identity,
+        provider: reference.federation.as_ref().map_or("", |federation| &federation.provider),
     }
 }
 
@@ -100,42 +100,110 @@ pub(super) fn quiet_days(core: &Core, caller: &Caller) -> Option<u64> {
     used.map_or(Some(age), |minute| days(minute.saturating_mul(60_000)))
 }
 
-fn statement(policy: &dyn core::fmt::Display, index: usize, sid: &str) -> String {
-    let mut text = String::with_capacity(128);
-    let _never_fails = write!(text, "{policy}, statement {} {sid:.128}", index + 1);
-    text.truncate(text.trim_end().len());
-    text
+/// Names a statement by its policy, its index and its `Sid`.
+fn statement<'a>(policy: &'a dyn Display, index: usize, sid: &'a str) -> impl Display + 'a {
+    struct Statement<'a>(&'a dyn Display, usize, &'a str);
+    impl Display for Statement<'_> {
+        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            let Self(policy, index, sid) = *self;
+            write!(f, "{policy}, statement {}", index + 1)?;
+            if sid.is_empty() { Ok(()) } else { write!(f, " {sid:.128}") }
+        }
+    }
+    Statement(policy, index, sid.trim_end())
 }
 
-pub(super) fn check(action: &str, resource: &str, decision: &Decision) -> Check {
-    let named =
-        |s: &StatementRef| statement(s.policy.source(), s.index, s.sid().unwrap_or_default());
-    Check {
-        action: action.to_owned(),
-        resource: cut(resource),
-        effect: format!("{:?}", decision.effect),
-        policy_type: decision.policy_type.map(|kind| kind.to_string()).unwrap_or_default(),
-        statements: decision.statements.iter().map(named).collect(),
+pub(super) fn add_check(event: &mut Sketch, action: &str, resource: &str, decision: &Decision) {
+    let effect = match decision.effect {
+        tidegate_policy::Effect::Allow => "Allow",
+        tidegate_policy::Effect::ImplicitDeny => "ImplicitDeny",
+        tidegate_policy::Effect::ExplicitDeny => "ExplicitDeny",
+    };
+    let statements = decision.statements.iter();
+    let statements =
+        statements.map(|s| statement(s.policy.source(), s.index, s.sid().unwrap_or_default()));
+    event.add_check([action, resource, effect], decision.policy_type, statements);
+}
+
+/// The member of a request that only asks whether it would succeed.
+pub(super) const DRY_RUN: &str = "validateOnly";
+const ACCOUNT: &str = "accountId";
+const TARGET: &str = "targetPrincipal";
+
+/// The kind and the resource type of the entity that a member names by its name.
+fn entity_named_by(member: &str) -> Option<(EntityKind, &'static str)> {
+    match member {
+        "userName" => Some((EntityKind::User, "AWS::IAM::User")),
+        "groupName" => Some((EntityKind::Group, "AWS::IAM::Group")),
+        "roleName" => Some((EntityKind::Role, "AWS::IAM::Role")),
+        _ => None,
+    }
+}
+
+fn is_arn(member: &str) -> bool {
+    member.ends_with("Arn") || member == "permissionsBoundary"
+}
+
+/// Those members of a request or an answer that facts are derived from, in one buffer.
+/// Each name and each text stands behind its length.
+#[derive(Debug, Default)]
+pub(super) struct Named(Vec<u8>);
+
+impl Named {
+    pub(super) fn of<'a>(texts: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        let mut bytes = Vec::new();
+        for (name, text) in texts {
+            if entity_named_by(name).is_some()
+                || is_arn(name)
+                || matches!(name, ACCOUNT | TARGET | DRY_RUN)
+            {
+                bytes.reserve(2 * size_of::<usize>() + name.len() + text.len());
+                for part in [name, text] {
+                    bytes.extend_from_slice(&part.len().to_ne_bytes());
+                    bytes.extend_from_slice(part.as_bytes());
+                }
+            }
+        }
+        Self(bytes)
+    }
+
+    fn texts(members: &Members) -> impl Iterator<Item = (&str, &str)> {
+        members.iter().filter_map(|(name, value)| Some((&**name, value.as_str()?)))
+    }
+
+    pub(super) fn of_request(members: &Members) -> Self {
+        Self::of(Self::texts(members).chain(members.contains_key(DRY_RUN).then_some((DRY_RUN, ""))))
+    }
+
+    /// The account of an answer is the one that the call has made.
+    pub(super) fn of_response(members: &Members) -> Self {
+        let made = members.get("account").and_then(|account| account.get("id")?.as_str());
+        let others = Self::texts(members).filter(|(name, _)| *name != ACCOUNT);
+        Self::of(others.chain(made.map(|id| (ACCOUNT, id))))
+    }
+
+    fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        let mut rest = &self.0[..];
+        let mut part = move || {
+            let length =
+                usize::from_ne_bytes(*rest.split_off(..size_of::<usize>())?.first_chunk()?);
+            str::from_utf8(rest.split_off(..length)?).ok()
+        };
+        core::iter::from_fn(move || Some((part()?, part()?)))
+    }
+
+    pub(super) fn get(&self, member: &str) -> Option<&str> {
+        self.iter().find(|(name, _)| *name == member).map(|(_, text)| text)
     }
 }
 
 /// Adds the entities that the members name, beside those that permissions were checked on.
-pub(super) fn add_resources(event: &mut Event, account: Option<&AccountState>, members: &Members) {
-    for (name, value) in members {
-        let Some(text) = value.as_str() else { continue };
-        let (kind, type_name) = match &**name {
-            "userName" => (EntityKind::User, "AWS::IAM::User"),
-            "groupName" => (EntityKind::Group, "AWS::IAM::Group"),
-            "roleName" => (EntityKind::Role, "AWS::IAM::Role"),
-            _ => {
-                if name.ends_with("Arn") || name == "permissionsBoundary" {
-                    event.add_resource(text);
-                }
-                continue;
-            }
-        };
-        if let Some(account) = account
-            && event.resources.iter().all(|arn| resource_type(arn) != type_name)
+pub(super) fn add_resources(event: &mut Sketch, account: Option<&AccountState>, members: &Named) {
+    for (name, text) in members.iter() {
+        if is_arn(name) {
+            event.add_resource(text);
+        } else if let Some((account, (kind, type_name))) = account.zip(entity_named_by(name))
+            && event.resources().all(|arn| resource_type(arn) != type_name)
         {
             event.add_resource(Subject::entity(account, kind, text).arn());
         }
@@ -145,40 +213,28 @@ pub(super) fn add_resources(event: &mut Event, account: Option<&AccountState>, m
 /// The other account of a call. Only two kinds of call cross accounts: those that assume a role or a
 /// root user, and the operator's. No other text of a request writes into somebody else's trail.
 pub(super) fn other_account(
-    event: &Event,
-    [request, response]: [&Members; 2],
-    operator: impl FnOnce() -> u64,
+    event: &Sketch,
+    [request, response]: [&Named; 2],
+    operator: impl Fn() -> u64,
 ) -> Option<u64> {
+    let own = event.number(Number::Account);
     let other = |text: &str| {
-        text.split(':')
-            .nth(4)
-            .unwrap_or(text)
-            .parse()
-            .ok()
-            .filter(|account| *account != event.account)
+        text.split(':').nth(4).unwrap_or(text).parse().ok().filter(|account| *account != own)
     };
-    let named = |value: Option<&Value>| other(value?.as_str()?);
-    if event.identity.account == 0 {
-        return None;
-    }
-    if event.name.starts_with("Assume") {
-        return named(request.get(if event.name == "AssumeRoot" {
-            "targetPrincipal"
-        } else {
-            "roleArn"
-        }));
-    }
-    if event.service != "tidegate" && event.service != "cloudtrail" || event.account != operator() {
-        return None;
-    }
-    let made = response.get("account").and_then(|account| account.get("id"));
-    named(request.get("accountId"))
-        .or(named(made))
-        .or_else(|| event.resources.iter().find_map(|arn| other(arn)))
+    let found = match (event.text(Text::Service), event.text(Text::Name)) {
+        (_, "AssumeRoot") => other(request.get(TARGET)?),
+        (_, name) if name.starts_with("Assume") => other(request.get("roleArn")?),
+        ("tidegate" | "cloudtrail", _) if own == operator() => {
+            let named = [request, response].into_iter().filter_map(|members| members.get(ACCOUNT));
+            named.chain(event.resources()).find_map(other)
+        }
+        _ => None,
+    };
+    found.filter(|_| event.who().account != 0)
 }
 
 /// Notes that a call changes the policies of somebody who can grant rights in this state of the account.
-pub(super) fn note_administrator(event: &mut Event, account: &AccountState) {
+pub(super) fn note_administrator(event: &mut Sketch, account: &AccountState) {
     const ENDINGS: [&str; 7] = [
         "UserPolicy",
         "GroupPolicy",
@@ -188,19 +244,19 @@ pub(super) fn note_administrator(event: &mut Event, account: &AccountState) {
         "ToGroup",
         "FromGroup",
     ];
-    if !event.read_only && ENDINGS.iter().any(|ending| event.name.ends_with(ending)) {
+    let name = event.text(Text::Name);
+    if event.number(Number::ReadOnly) == 0 && ENDINGS.iter().any(|ending| name.ends_with(ending)) {
         // A policy that is attached to somebody else stays as it is.
-        let is_changed = |arn: &&String| {
-            (resource_type(arn) == "AWS::IAM::Policy") == event.name.ends_with("PolicyVersion")
+        let is_changed = |arn: &&str| {
+            (resource_type(arn) == "AWS::IAM::Policy") == name.ends_with("PolicyVersion")
         };
-        let grants = event.resources.iter().any(|arn| account.grants_rights(arn));
+        let grants = event.resources().any(|arn| account.grants_rights(arn));
         let found = event
-            .resources
-            .iter()
+            .resources()
             .filter(is_changed)
             .find(|arn| grants || account.is_administrator(arn));
-        if let Some(arn) = found.cloned() {
-            event.note(alarms::ADMINISTRATOR, arn);
+        if let Some(arn) = found.map(str::to_owned) {
+            event.note(alarms::ADMINISTRATOR, &arn);
         }
     }
 }
@@ -234,7 +290,7 @@ pub(crate) fn decided(
         service: "tidegate".to_owned(),
         name: "Authorize".to_owned(),
         region: core.region.to_string(),
-        identity: identity(caller),
+        identity: who(caller).identity(),
         address: context("aws:SourceIp").unwrap_or_default(),
         user_agent: context("aws:UserAgent").unwrap_or_default(),
         request: json!({ "principal": principal, "action": action, "resource": resource })
@@ -243,8 +299,11 @@ pub(crate) fn decided(
         is_data: true,
         ..Event::default()
     };
-    let statements =
-        answer.statements.iter().map(|s| statement(&s.policy, s.index as usize, &s.sid)).collect();
+    let statements = answer
+        .statements
+        .iter()
+        .map(|s| statement(&s.policy, s.index as usize, &s.sid).to_string())
+        .collect();
     let policy_type = answer.policy_type.clone();
     event.add_check(Check {
         action,

@@ -1,26 +1,35 @@
 //! Keeps vital events in the store until they are in the trail.
 //!
-//! A change's event travels in its log entry, and every voter stores it in the batch of the outcome.
-//! The node that was called signs the whole event, with the answer. If that has not arrived after some
-//! seconds, a voter signs its own copy. Events of credentials wait here at the called node alone.
+//! A change's event travels in its log entry. In the batch of the outcome every voter stores a hold,
+//! which keeps that entry in its log. The node that was called signs the whole event, with the answer.
+//! If that has not arrived after some seconds, a voter signs its own copy.
+//!
+//! Other rows have copies of their events: those of refused changes, those of holds that must end,
+//! and those of credentials, which wait at the called node alone.
 
-use core::{fmt::Write as _, ops::Bound};
-use std::time::Duration;
+use core::ops::Bound;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    io,
+    sync::atomic::Ordering,
+    time::Duration,
+};
 
 use bytes::Bytes;
 use prost::Message as _;
-use tidegate_audit::{Event, Kind, Pending, PendingRow, PendingRows};
-use tidegate_model::{Outcome, command::OutcomeResult};
+use tidegate_audit::{Event, Held, Kind, Pending, PendingRow, PendingRows, Sketch};
+use tidegate_consensus::{ENTRY_MAX, held_payload, hold_key, holds_prefix};
+use tidegate_model::{Envelope, Outcome, command::OutcomeResult};
 use tidegate_policy::AccountId;
 use tidegate_query::Refusal;
-use tidegate_replica::GroupId;
+use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
-use tidegate_store::{Batch, NodeStore, Tree};
+use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use super::{facts, internal, now, pull, writer};
 use crate::core::Core;
 
-/// The rows stand under a group that can't exist, so older builds pass over them.
+/// The copies stand under a group that can't exist, so older builds pass over them.
 const NO_GROUP: GroupId = GroupId(u32::MAX);
 /// Bytes of an event in a row.
 const EVENT_BYTES_MAX: usize = 56 << 10;
@@ -31,6 +40,10 @@ const USUAL_MILLIS: u64 = 2_000;
 /// A voter waits this long for the called node's event, and some more by its number, so that the
 /// others see its copy and sign none.
 const PATIENCE: (Duration, Duration) = (Duration::from_secs(8), Duration::from_secs(3));
+/// An older hold gives way to a copy, so that the log can be purged. In milliseconds.
+const HOLD_MILLIS_MAX: u64 = 30_000;
+/// The rows are read from their start at least this often.
+const ANEW: Duration = Duration::from_secs(10);
 
 fn put(batch: &mut Batch, time: u64, name: &[u8], rows: PendingRows) -> Vec<Bytes> {
     let mut keys = Vec::new();
@@ -45,27 +58,36 @@ fn put(batch: &mut Batch, time: u64, name: &[u8], rows: PendingRows) -> Vec<Byte
     keys
 }
 
+fn place(group: GroupId, index: u64) -> String {
+    format!("{group}:{index}")
+}
+
 /// The events of one step of a group's machine.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Applying {
-    rows: PendingRows,
-    /// The place of the last event. It names the rows.
-    place: String,
+    group: GroupId,
+    held: Held,
+    copies: PendingRows,
+    /// The index of the last copy. It names their rows.
+    last: Option<u64>,
 }
 
 impl Applying {
+    pub(crate) fn of(group: GroupId) -> Self {
+        Self { group, held: Held::default(), copies: PendingRows::default(), last: None }
+    }
+
     /// Adds the event that an entry carries, with the entry's outcome.
-    pub(crate) fn add(
-        &mut self,
-        carried: (&[u8], Bytes),
-        (group, index): (GroupId, u64),
-        outcome: &Outcome,
-    ) {
-        if carried.1.is_empty() {
+    pub(crate) fn add(&mut self, carried: (&[u8], Bytes), index: u64, outcome: &Outcome) {
+        let rejection = match &outcome.result {
+            Some(OutcomeResult::Rejection(rejection)) => Some(rejection),
+            _ => None,
+        };
+        if carried.1.is_empty() || rejection.is_none() && self.held.add(index, &carried.1) {
             return;
         }
-        let mut rest = Pending::default();
-        if let Some(OutcomeResult::Rejection(rejection)) = &outcome.result {
+        let mut rest = Pending { place: place(self.group, index), ..Pending::default() };
+        if let Some(rejection) = rejection {
             let error = ServiceError::from(rejection.clone());
             // The account is being moved, and the call goes on at its next group.
             if error.reason == Reason::NotReady {
@@ -75,26 +97,29 @@ impl Applying {
             refusal.code.row().0.clone_into(&mut rest.error_code);
             rest.error_message = tidegate_audit::cut(&refusal.message);
         }
-        rest.place = core::mem::take(&mut self.place);
-        rest.place.clear();
-        let _never_fails = write!(rest.place, "{group}:{index}");
-        self.rows.add_of_entry(carried, tidegate_consensus::ENTRY_MAX, &mut rest);
-        self.place = rest.place;
+        self.copies.add_of_entry(carried, ENTRY_MAX, &mut rest);
+        self.last = Some(index);
     }
 
     /// Writes them into the batch of their outcomes. `now` is this node's time; no state sees it.
     pub(crate) fn write(self, batch: &mut Batch, now: u64) {
-        put(batch, now, self.place.as_bytes(), self.rows);
+        if let Some(last) = self.last {
+            put(batch, now, place(self.group, last).as_bytes(), self.copies);
+        }
+        if let Some((first, last)) = self.held.indexes.first().zip(self.held.indexes.last()) {
+            let key = hold_key(self.group, &(*first..=*last));
+            batch.put(Tree::Local, key, Held { time: now, ..self.held }.encode_to_vec());
+        }
     }
 }
 
 /// Makes a whole event durable.
-pub(super) async fn keep(core: &Core, event: &Event) -> Result<(), ServiceError> {
+pub(super) async fn keep(core: &Core, event: &Sketch) -> Result<(), ServiceError> {
     let encoded = event.fitted(EVENT_BYTES_MAX).ok_or_else(|| internal("an event is too long"))?;
     let (mut batch, mut undo) = (Batch::default(), Batch::default());
     let mut rows = PendingRows::default();
     rows.add(&encoded, &Pending { node: core.me.0, ..Pending::default() });
-    for key in put(&mut batch, now(core), &event.id, rows) {
+    for key in put(&mut batch, now(core), event.id(), rows) {
         undo.delete(Tree::Local, key);
     }
     let engine = core.store.engine();
@@ -109,14 +134,95 @@ pub(super) async fn keep(core: &Core, event: &Event) -> Result<(), ServiceError>
     Err(internal(error))
 }
 
-/// The events of a row that the trail lacks, each with the kind of block that it belongs into.
-fn lacking(core: &Core, row: &[u8]) -> Result<Vec<(Kind, Event)>, ServiceError> {
+/// Copies the events of held entries out of the log. False if the log has lost one.
+fn copy(
+    store: &NodeStore,
+    group: GroupId,
+    entries: impl Iterator<Item = (u64, u64, i64)>,
+) -> io::Result<(PendingRows, bool)> {
+    let (mut rows, mut is_whole) = (PendingRows::default(), true);
+    for (index, node, id_term) in entries {
+        let entry = match held_payload(group, store, index) {
+            Err(error) if error.kind() == io::ErrorKind::InvalidData => None,
+            entry => entry?,
+        };
+        let mut rest = Pending { place: place(group, index), ..Pending::default() };
+        let copied = entry.and_then(|entry| {
+            let carried = Envelope::from_bytes(&entry).ok()?.audit;
+            // A log that has begun anew has other entries.
+            let label = Pending::decode(carried.clone()).ok()?;
+            ((label.node, label.id_term.cast_signed()) == (node, id_term)).then_some(())?;
+            rows.add_of_entry((&entry, carried), ENTRY_MAX, &mut rest)
+        });
+        is_whole &= copied.is_some();
+    }
+    Ok((rows, is_whole))
+}
+
+/// The holds of one group; `None`: all copies.
+type Queue = Option<GroupId>;
+
+/// The next rows of a queue.
+fn rows(
+    store: &NodeStore,
+    queue: Queue,
+    after: Option<&Bytes>,
+) -> Result<Vec<(Bytes, Bytes)>, StoreError> {
+    let start = queue.map_or_else(|| NodeStore::group_key(NO_GROUP, &[]), holds_prefix);
+    let end = queue.map(|group| holds_prefix(GroupId(group.0 + 1)));
+    let end = end.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
+    store.engine().scan(Tree::Local, Bound::Excluded(after.unwrap_or(&start)), end, STEP)
+}
+
+/// Ends all holds of a group. Copies take their place, in the same batch.
+fn end_holds(store: &NodeStore, group: GroupId) -> io::Result<()> {
+    let mut after = None;
+    loop {
+        let mut batch = Batch::default();
+        for (key, row) in rows(store, Some(group), after.as_ref()).map_err(io::Error::other)? {
+            let held = Held::decode(row).unwrap_or_default();
+            let (copies, is_whole) = copy(store, group, held.entries())?;
+            if !is_whole {
+                tracing::warn!(%group, "the log has lost audit events; the other voters have them");
+            }
+            put(&mut batch, held.time, &key, copies);
+            batch.delete(Tree::Local, key.clone());
+            after = Some(key);
+        }
+        if batch.is_empty() {
+            return Ok(());
+        }
+        store.engine().apply(&batch).map_err(io::Error::other)?;
+    }
+}
+
+/// As [`tidegate_consensus::forget_group`], but the log's pending events stay.
+#[expect(clippy::disallowed_methods, reason = "the holds end first")]
+pub(crate) async fn forget_group(group: GroupId, store: &NodeStore) -> io::Result<()> {
+    end_holds(store, group)?;
+    tidegate_consensus::forget_group(group, store).await
+}
+
+/// As [`tidegate_consensus::begin_at`], but the log's pending events stay.
+#[expect(clippy::disallowed_methods, reason = "the holds end first")]
+pub(crate) async fn begin_at(
+    group: GroupId,
+    store: &NodeStore,
+    me: NodeId,
+    base: u64,
+    time: u64,
+) -> io::Result<()> {
+    end_holds(store, group)?;
+    tidegate_consensus::begin_at(group, store, me, base, time).await
+}
+
+/// Those of these events that the trail lacks, each with the kind of block that it belongs into.
+fn lacking(core: &Core, mut open: Vec<Pending>) -> Result<Vec<(Kind, Event)>, ServiceError> {
     let decode = |pending: Pending| {
         Some((Event::decode(pending.event.clone()).ok().filter(Event::is_sound)?, pending))
     };
     let archive = &core.trail.archive;
-    let mut open = PendingRow::unpack(row).unwrap_or_default();
-    open.retain(|pending| !archive.has_just_stored(pending));
+    archive.drop_just_stored(&mut open, |it| (it.node, it.event_term().unwrap_or_default()));
     if open.is_empty() {
         return Ok(Vec::new());
     }
@@ -133,83 +239,111 @@ fn lacking(core: &Core, row: &[u8]) -> Result<Vec<(Kind, Event)>, ServiceError> 
         }
         pending.complete(&mut event);
         // A read replica that carried the call knows its id, and must not stand in for the voters.
-        let view = core.views.load();
-        let speaks = |node| {
-            AccountId::from_u64(event.account).is_ok_and(|a| view.directory.speaks_for(node, a))
-        };
+        let (view, account) = (core.views.load(), AccountId::from_u64(event.account).ok());
+        let speaks = |node| account.is_some_and(|account| view.directory.speaks_for(node, account));
         let signers = archive.signers([&event].into_iter()).map_err(internal)?.concat();
         if !signers.into_iter().any(|(node, kind)| kind == Kind::Recovered && speaks(node)) {
             // The called node saw the account only before the change.
-            if let Some(after) =
-                AccountId::from_u64(event.account).ok().and_then(|a| view.account(a).ok())
-            {
+            let mut event = Sketch::of(&event);
+            if let Some(after) = account.and_then(|account| view.account(account).ok()) {
                 facts::note_administrator(&mut event, after);
             }
-            lacking.push((Kind::Recovered, event));
+            lacking.push((Kind::Recovered, event.event()));
         }
     }
     Ok(lacking)
 }
 
-/// Goes through the rows in the order of their times.
+/// The copies of a hold's events, but for those that have just been stored.
+fn open_of(core: &Core, group: GroupId, held: &Held) -> Result<PendingRows, ServiceError> {
+    let mut open: Vec<_> = held.entries().collect();
+    core.trail.archive.drop_just_stored(&mut open, |(_, node, id_term)| (*node, *id_term));
+    let (copies, is_whole) = copy(&core.store, group, open.into_iter()).map_err(internal)?;
+    if !is_whole {
+        tracing::warn!(%group, "the log has lost audit events; the other voters have them");
+    }
+    Ok(copies)
+}
+
+/// Goes through the rows of each queue, the oldest first.
 #[derive(Debug, Default)]
 pub(super) struct Settling {
     /// The last row that was deleted. A scan from the start would walk over all deleted ones.
-    after: Option<Bytes>,
+    after: BTreeMap<Queue, Bytes>,
+    /// The monotonic time at which it last began at the start.
+    began: Duration,
 }
 
 impl Settling {
     /// Deletes the rows whose events are in the trail, and writes those that are overdue.
     pub(super) fn turn(&mut self, core: &Core) {
-        for _ in 0..STEP {
-            match self.step(core) {
-                Ok(true) => {}
-                Ok(false) => return,
-                Err(error) => {
-                    return tracing::warn!(%error, "pending audit records stay in the store");
+        // Copies of holds have old times, and the clock may have gone back.
+        if core.platform.monotonic() >= self.began + ANEW {
+            *self = Self { began: core.platform.monotonic(), ..Self::default() };
+        }
+        let placed = core.views.load().directory.placements().map(|p| GroupId(p.group)).collect();
+        let mut groups: BTreeSet<GroupId> = placed;
+        groups.insert(GroupId::DIRECTORY);
+        for queue in groups.into_iter().map(Some).chain([None]) {
+            for _ in 0..STEP {
+                match self.step(core, queue) {
+                    Ok(true) => {}
+                    Ok(false) => break,
+                    Err(error) => {
+                        tracing::warn!(%error, "pending audit records stay in the store");
+                        break;
+                    }
                 }
             }
         }
     }
 
     /// True if more rows may be due.
-    fn step(&mut self, core: &Core) -> Result<bool, ServiceError> {
-        let start = self.after.clone().unwrap_or_else(|| NodeStore::group_key(NO_GROUP, &[]));
-        let engine = core.store.engine();
-        let rows = engine
-            .scan(Tree::Local, Bound::Excluded(&start), Bound::Unbounded, STEP)
-            .map_err(internal)?;
+    fn step(&mut self, core: &Core, queue: Queue) -> Result<bool, ServiceError> {
         let patience = PATIENCE.0 + PATIENCE.1 * u32::try_from(core.me.0 % 3).unwrap_or(0);
+        let is_failing = core.trail.is_failing.load(Ordering::Acquire);
+        let found = rows(&core.store, queue, self.after.get(&queue)).map_err(internal)?;
+        if found.is_empty() {
+            return Ok(false);
+        }
         // After a start the other nodes' events must arrive first.
         let has_listened =
             core.platform.monotonic() >= core.own.started + patience && !pull::is_behind(core);
-        let (mut done, mut last, mut overdue) = (Batch::default(), None, Vec::new());
-        for (key, row) in &rows {
-            let time =
-                key.get(4..).and_then(<[u8]>::first_chunk).copied().map_or(0, u64::from_be_bytes);
+        let (mut done, mut last, mut overdue, mut count) = (Batch::default(), None, Vec::new(), 0);
+        for (key, row) in found {
+            let held = queue.map(|group| (group, Held::decode(&row[..]).unwrap_or_default()));
+            let of_key = || key.get(4..)?.first_chunk().copied().map(u64::from_be_bytes);
+            let time = held.as_ref().map(|(_, held)| held.time).or_else(of_key).unwrap_or(0);
             let age = now(core).abs_diff(time);
-            if age < USUAL_MILLIS {
+            if let Some((group, held)) = held.as_ref().filter(|_| age >= HOLD_MILLIS_MAX) {
+                put(&mut done, time, &key, open_of(core, *group, held)?);
+                self.after.remove(&None);
+            } else if age < USUAL_MILLIS || is_failing {
                 break;
+            } else {
+                let copies = match &held {
+                    Some((group, held)) => open_of(core, *group, held)?.finish(),
+                    None => vec![row],
+                };
+                let open =
+                    copies.iter().flat_map(|row| PendingRow::unpack(row).unwrap_or_default());
+                let lacking = lacking(core, open.collect())?;
+                if !(lacking.is_empty() || has_listened && Duration::from_millis(age) >= patience) {
+                    break;
+                }
+                overdue.extend(lacking);
             }
-            let lacking = lacking(core, row)?;
-            if !(lacking.is_empty() || has_listened && Duration::from_millis(age) >= patience) {
-                break;
-            }
-            overdue.extend(lacking);
             done.delete(Tree::Local, key.clone());
-            last = Some(key.clone());
+            (last, count) = (Some(key), count + 1);
         }
         for kind in [Kind::Calls, Kind::Recovered] {
             let events = overdue.extract_if(.., |(of, _)| *of == kind).map(|(_, event)| event);
             writer::write_now(core, kind, events).map_err(internal)?;
         }
-        // At the end it looks from the start again: the clock may have gone back.
-        if last.is_some() || rows.is_empty() {
-            self.after = last;
+        if let Some(last) = last {
+            core.store.engine().apply(&done).map_err(internal)?;
+            self.after.insert(queue, last);
         }
-        if !done.is_empty() {
-            engine.apply(&done).map_err(internal)?;
-        }
-        Ok(done.ops().len() == STEP)
+        Ok(count == STEP)
     }
 }

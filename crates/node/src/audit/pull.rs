@@ -110,7 +110,7 @@ fn append(core: &Core, mut blocks: Vec<Opened>) -> Result<(), ArchiveError> {
     let mut watch = core.trail.watch.lock();
     for event in blocks.iter().zip(new).filter(|(_, is_new)| *is_new).flat_map(|(b, _)| &b.refusals)
     {
-        watch.observe(event, false, now);
+        watch.observe(&event.glance(), false, now);
     }
     Ok(())
 }
@@ -122,16 +122,20 @@ fn take(core: &Core, from: NodeId, given: Vec<(Bytes, Bytes)>) -> Result<(), Arc
         let block = Block::decode(bytes)
             .ok()
             .filter(|block| peer_door::admits_block(&core.views.load(), from, block));
-        let Some(opened) = block.and_then(|block| block.open().ok()).filter(|b| b.name[..] == name)
+        let Some(mut opened) =
+            block.and_then(|block| block.open().ok()).filter(|b| b.name[..] == name)
         else {
             tracing::debug!(%from, "a block of the audit trail was refused");
             continue;
         };
         // Each block and event also takes room in the index.
-        let bytes = opened.contents.encoded_len() + 256 * (1 + opened.index.ids.len());
+        let unpacked = opened.contents.encoded_len();
+        let bytes = unpacked + 256 * (1 + opened.index.ids.len());
+        // The archive needs only their index, and the next block can have their memory.
+        opened.contents.events = Vec::new();
         core.trail.pulled.lock().spend(from.0, bytes, now(core));
         if opened.block.sealed >= days_ago(core, core.config.audit.keep_days) {
-            events += opened.index.ids.len().max(opened.contents.encoded_len() >> 10);
+            events += opened.index.ids.len().max(unpacked >> 10);
             taken.push(opened);
         }
         if events >= EVENTS_AT_ONCE {

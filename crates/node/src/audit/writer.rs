@@ -11,9 +11,10 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_archive::{Archive, ArchiveError, Fact};
 use tidegate_audit::{
-    Attribute, Block, Contents, Event, Filter, Kind, Opened, Unsealed,
-    alarms::{NEW_NETWORK, QUIET, Rule, network},
+    Attribute, Block, Contents, Event, Filter, Glance, Kind, Opened, Unsealed,
+    alarms::{NEW_NETWORK, Rule, network},
 };
+use tidegate_model::version::HELD_EVENTS;
 use tidegate_policy::AccountId;
 
 use super::{DAY_MILLIS, now, operator, pending, raise, report};
@@ -81,26 +82,29 @@ fn prepare(core: &Core, events: impl IntoIterator<Item = Bytes>) -> Unsealed {
     let exists = |copy: &Event| {
         AccountId::from_u64(copy.account).is_ok_and(|a| view.directory.account(a).is_some())
     };
-    let (mut all, mut event, mut quiet) = (Unsealed::default(), Event::default(), BTreeSet::new());
-    let mut add = |event: &Event, encoded: Option<Bytes>| {
-        all.push(event, encoded.unwrap_or_else(|| event.encode_to_vec().into()));
+    let (mut all, mut quiet) = (Unsealed::default(), BTreeSet::new());
+    let mut add = |event: &Glance<'_>, encoded: Bytes| {
+        all.push(event, encoded);
         for alarm in core.trail.watch.lock().observe(event, true, now) {
             raise(core, alarm);
         }
     };
     for encoded in events {
         // This node has encoded it.
-        let Ok(()) = event.decode_over(&encoded) else { continue };
+        let Ok(glance) = Glance::read(&encoded) else { continue };
         let is_quiet =
-            event.facts.contains_key(QUIET) && quiet.insert(event.identity.access_key.clone());
+            glance.quiet_days.is_some() && quiet.insert(glance.who.access_key.to_owned());
+        if !is_quiet && glance.shared_with == 0 {
+            add(&glance, encoded.clone());
+            continue;
+        }
+        let Ok(mut event) = Event::decode(&encoded[..]) else { continue };
         if is_quiet {
             note_network(&core.trail.archive, &mut event);
         }
-        let stays = !is_quiet && event.shared_with == 0;
         let copy = event.share().filter(exists);
-        add(&event, stays.then_some(encoded));
-        if let Some(copy) = copy {
-            add(&copy, None);
+        for event in core::iter::once(event).chain(copy) {
+            add(&event.glance(), event.encode_to_vec().into());
         }
     }
     all
@@ -233,16 +237,19 @@ impl Writer {
         let free = core.trail.folder.as_ref().and_then(|folder| fs4::available_space(folder).ok());
         core.trail.backlog.lock().is_low =
             free.is_some_and(|free| free < core.config.audit.reserve_bytes);
+        if core.views.load().directory.version() >= HELD_EVENTS {
+            core.trail.archive.use_buckets();
+        }
         let written = self.flush(core);
         let was_failing = core.trail.is_failing.swap(written.is_err(), Ordering::AcqRel);
         core.metrics.audit_failing.set(written.is_err().into());
         match written {
-            Ok(()) => self.settling.turn(core),
-            Err(_) if was_failing => {}
-            Err(error) => {
+            Err(error) if !was_failing => {
                 report(core, Rule::RecordsLost, operator(core), format!("{}: {error}", core.me));
             }
+            _ => {}
         }
+        self.settling.turn(core);
         if let Err(error) = self.tend(core) {
             tracing::warn!(%error, "the audit trail was not tended");
         }

@@ -156,8 +156,8 @@ where
 {
     let end = core.platform.monotonic() + core.patience();
     loop {
-        let (mut parts, body) = request.into_parts();
-        let record = begin(core, &mut parts);
+        let (parts, body) = request.into_parts();
+        let record = begin(core, &parts);
         match record.scope(Box::pin(tried(core, inner, parts, body, end))).await? {
             ControlFlow::Break(answer) => return Ok(finish(core, record, answer).await),
             ControlFlow::Continue(again) => request = again,
@@ -245,8 +245,8 @@ async fn unsigned<S>(
 where
     S: Service<Request<Body>, Response = Response<Body>>,
 {
-    let (mut parts, body) = request.into_parts();
-    let record = begin(core, &mut parts);
+    let (parts, body) = request.into_parts();
+    let record = begin(core, &parts);
     let answer = record.scope(async {
         let method = Method::named(parts.uri.path());
         let answer = inner.call(Request::from_parts(parts, body)).await?;
@@ -259,10 +259,8 @@ where
     Ok(finish(core, record, answer).await)
 }
 
-fn begin<'c>(core: &'c Core, parts: &mut Parts) -> audit::Call<'c> {
-    let peer = parts.extensions.get::<PeerIdentity>().cloned();
-    audit::call::arrive(core, parts, peer.as_ref());
-    audit::Call::begin(core, parts, source(parts), &carrying::endpoint(core, parts), "")
+fn begin<'c>(core: &'c Core, parts: &Parts) -> audit::Call<'c> {
+    audit::Call::begin(core, parts, source(parts), carrying::endpoint(core, parts), "")
 }
 
 /// Records a call before its answer leaves.
@@ -362,12 +360,12 @@ async fn caller(
 ) -> Result<(Caller, UnixMillis), ServiceError> {
     let now = core.platform.wall();
     let of_iam = parts.uri.path().starts_with("/tidegate.iam.");
-    let region = if of_iam { GLOBAL.to_owned() } else { carrying::endpoint(core, parts) };
+    let region = if of_iam { GLOBAL } else { carrying::endpoint(core, parts) };
     let context = circumstances(
         core,
         &|name| header_of(parts, name).map(ToOwned::to_owned),
         source(parts),
-        &region,
+        region,
     );
     let known = |context| {
         let view = core.views.load();
@@ -438,6 +436,7 @@ async fn admit(
                 method.request(&bytes);
             }
             if method.is_some() && core.carries() && !carrying::is_brought() {
+                audit::call::hand_on(parts);
                 let call = carrying::kept(Door::Grpc, parts, bytes.clone(), source(parts));
                 kept = Some(Kept { call, over: parts.extensions.get::<PeerIdentity>().cloned() });
             }

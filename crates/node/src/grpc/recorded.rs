@@ -21,6 +21,9 @@ use crate::audit::{
     facts,
 };
 
+/// Reflection reads a request that has a text beyond the first so many of its method.
+const TEXTS_MAX: usize = 8;
+
 /// A method, and the service that its records name.
 #[derive(Debug)]
 pub(super) struct Method {
@@ -29,7 +32,7 @@ pub(super) struct Method {
     service: &'static str,
     /// True if its record may have `responseElements`.
     keeps_answer: bool,
-    /// The numbers of the request's plain texts, each with its name in a record.
+    /// The numbers of the request's plain texts, each with its name in a record, in the order of those.
     texts: Vec<(u32, String)>,
 }
 
@@ -43,7 +46,11 @@ fn texts(shape: &MessageDescriptor) -> Vec<(u32, String)> {
         field.kind() == Kind::String && !field.is_list() && !field.supports_presence()
     };
     let plain = shape.fields().filter(|field| is_plain(field) && is_member(field));
-    plain.map(|field| (field.number(), field.json_name().to_owned())).collect()
+    let mut texts: Vec<_> =
+        plain.map(|field| (field.number(), field.json_name().to_owned())).collect();
+    texts.retain(|(_, name)| members::is_plain(name));
+    texts.sort_by(|one, other| one.1.cmp(&other.1));
+    texts
 }
 
 /// The first message of a body, behind gRPC's prefix: one byte of flags and four of length.
@@ -135,32 +142,37 @@ impl Method {
         Some(self.members(sieve, &DynamicMessage::decode(shape, first_message(body)?).ok()?))
     }
 
-    /// Reads a request as [`Self::read`] does, if it has only plain texts, each once and in order.
-    /// Most changes are such, and reflection takes several times as long.
-    fn read_texts(&self, sieve: &mut Sieve, body: &[u8]) -> Option<Members> {
-        let (mut rest, mut known, mut found) =
-            (first_message(body)?, self.texts.iter(), Vec::new());
+    /// Reads a request as [`Self::read`] does, if it is short and has only plain texts. Gives the
+    /// members and their number. Most changes are such, and reflection takes several times as long.
+    fn read_texts<'a>(
+        &'a self,
+        body: &'a [u8],
+    ) -> Option<([(&'a str, &'a str); TEXTS_MAX], usize)> {
+        let mut rest = first_message(body).filter(|all| all.len() <= members::PLAIN_BYTES_MAX)?;
+        let mut given = [""; TEXTS_MAX];
         while !rest.is_empty() {
             let (number, WireType::LengthDelimited) = decode_key(&mut rest).ok()? else {
                 return None;
             };
-            let (_, name) = known.find(|(known, _)| *known == number)?;
+            let text = given.get_mut(self.texts.iter().position(|(known, _)| *known == number)?)?;
             let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
-            let text = str::from_utf8(rest.split_off(..length)?).ok()?;
-            found.extend((!text.is_empty()).then_some((name, text)));
+            *text = str::from_utf8(rest.split_off(..length)?).ok()?;
         }
-        let mut members = Members::new();
-        for (name, text) in found {
-            members.extend(sieve.text(name, text).map(|text| (name.clone(), text)));
+        let (mut members, mut count) = ([("", ""); TEXTS_MAX], 0);
+        for ((_, name), text) in self.texts.iter().zip(given).filter(|(_, text)| !text.is_empty()) {
+            *members.get_mut(count)? = (name, text);
+            count += 1;
         }
-        Some(members)
+        Some((members, count))
     }
 
     pub(super) fn request(&self, body: &[u8]) {
-        call::request(|sieve| {
-            let members = self.read_texts(sieve, body);
-            members.or_else(|| self.read(sieve, self.descriptor.input(), body)).unwrap_or_default()
-        });
+        match self.read_texts(body) {
+            Some((members, count)) => call::plain_request(members.split_at(count).0),
+            None => call::request(|sieve| {
+                self.read(sieve, self.descriptor.input(), body).unwrap_or_default()
+            }),
+        }
     }
 
     /// Notes the first message of an answer, where its record has one.
@@ -189,6 +201,8 @@ pub(super) fn succeeded(answer: &Response<Body>) -> bool {
 
 #[cfg(test)]
 mod tests {
+    use tidegate_audit::Sketch;
+
     use super::*;
 
     /// A hostile client must not make a record say something else than the handler reads.
@@ -205,14 +219,13 @@ mod tests {
                 let body =
                     [&[0, 0, 0, 0, u8::try_from(one.len() + two.len()).unwrap()], &one[..], two]
                         .concat();
-                let (mut fast, mut slow) = (Sieve::default(), Sieve::default());
-                let Some(members) = method.read_texts(&mut fast, &body) else {
-                    assert!(!fast.has_withheld());
-                    continue;
-                };
-                compared += usize::from(members.len() == 2);
-                assert_eq!(Some(members), method.read(&mut slow, method.descriptor.input(), &body));
-                assert_eq!(fast.has_withheld(), slow.has_withheld());
+                let Some((members, count)) = method.read_texts(&body) else { continue };
+                compared += usize::from(count == 2);
+                let (mut fast, mut sieve) = (Sketch::default(), Sieve::default());
+                fast.set_plain_request(&members[..count]);
+                let slow = method.read(&mut sieve, method.descriptor.input(), &body).unwrap();
+                assert_eq!(fast.event().request, members::written(&slow));
+                assert!(!sieve.has_withheld());
             }
         }
         assert!(compared > 100);

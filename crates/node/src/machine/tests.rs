@@ -1,5 +1,7 @@
 //! A group's machine on a store in memory: what it hands on, what a snapshot brings, and what becomes of a group that gossip brought before.
 
+mod holds;
+
 use tidegate_model::{
     CallerRef, Command,
     command::{CreateUser, InitAccount, caller_kind},

@@ -140,6 +140,42 @@ async fn voters_record_the_changes_of_a_node_that_never_comes_back() {
     println!("{} records, {recovered} of them from the voters' log", all.len());
 }
 
+/// The voters' log is the only copy. Raft purges it many times, and the voters restart, before they sign.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn such_changes_outlive_purges_of_the_log_and_a_crash() {
+    let mut cluster = Cluster::laid_out().await;
+    for node in 1..=3 {
+        cluster.configure(node, |settings| {
+            let raft = settings.entry("raft").or_insert(toml::Table::new().into());
+            raft.as_table_mut().unwrap().insert("snapshot_every".into(), 16.into());
+        });
+    }
+    cluster.start_all().await;
+    cluster.upgraded().await;
+    let writers = Writers::start(&cluster.profile, &[1], "w");
+    eventually("writes are acknowledged", async || writers.acknowledged().len() >= 40).await;
+    let client = cluster.client(1).await;
+    eventually("the last write is acknowledged", async || create(&client, "last").await.is_ok())
+        .await;
+    cluster.kill_nine(1);
+    let later = Writers::start(&cluster.profile, &[2, 3], "x");
+    let mut wanted = writers.stop().await;
+    wanted.insert("last".to_owned());
+    eventually("the log goes on", async || later.acknowledged().len() >= 60).await;
+    for node in [2, 3] {
+        cluster.kill_nine(node);
+    }
+    for node in [2, 3] {
+        cluster.start(node);
+    }
+    wanted.extend(later.stop().await);
+    cluster.serves(2).await;
+    has_all(&cluster, 2, &wanted, &BTreeSet::new()).await;
+    let all = records(&cluster, 2, "CreateUser").await;
+    let recovered = all.iter().filter(|r| r["addendum"]["reason"] == "SERVICE_OUTAGE").count();
+    println!("{} records, {recovered} of them from the voters' log", all.len());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_full_disk_costs_reads_first_and_then_refuses_changes() {
     let mut cluster = Cluster::laid_out().await;
