@@ -14,6 +14,7 @@ mod ids;
 mod notes;
 mod recent;
 mod search;
+mod signers;
 #[cfg(test)]
 mod tests;
 mod write;
@@ -27,13 +28,15 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use rusqlite::{Connection, OptionalExtension as _, Params, Row};
-use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Kind, Name, id_term};
+use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Name};
 
 pub use notes::KnownDigest;
 pub use search::{Cursor, Page};
 
 /// The version of `schema.sql`.
 const FORMAT: u32 = 1;
+/// The same, once ids are in buckets.
+const FORMAT_WITH_BUCKETS: u32 = 2;
 /// One call of [`Archive::events`] looks at so many blocks.
 const BLOCKS_AT_ONCE: u32 = 4_096;
 
@@ -120,26 +123,27 @@ impl Archive {
 
     fn over(db: Connection) -> Result<Self> {
         db.set_prepared_statement_cache_capacity(64);
-        match value(&db, "PRAGMA user_version", [])?.unwrap_or(0) {
+        let format = value(&db, "PRAGMA user_version", [])?.unwrap_or(0);
+        let has_buckets = (format == FORMAT_WITH_BUCKETS).into();
+        match format {
             0 => db.execute_batch(include_str!("schema.sql"))?,
-            FORMAT => {}
+            FORMAT | FORMAT_WITH_BUCKETS => {}
             other => return Err(ArchiveError::Format(other)),
         }
         db.execute_batch(include_str!("eras.sql"))?;
         // 8 MiB hold the index of the last epochs.
         db.execute_batch("PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = MEMORY")?;
-        Ok(Self {
-            writer: Mutex::new(db),
-            reader: None,
-            recent: Mutex::default(),
-            has_buckets: false.into(),
-        })
+        Ok(Self { writer: Mutex::new(db), reader: None, recent: Mutex::default(), has_buckets })
     }
 
     /// From now on it keeps the ids of large blocks in buckets, which costs a write less.
-    /// A build before apply version 8 does not find those.
-    pub fn use_buckets(&self) {
-        self.has_buckets.store(true, Ordering::Release);
+    /// A build before apply version 8 would not find those, and refuses the file.
+    pub fn use_buckets(&self) -> Result<()> {
+        if !self.has_buckets.load(Ordering::Acquire) {
+            self.writer.lock().pragma_update(None, "user_version", FORMAT_WITH_BUCKETS)?;
+            self.has_buckets.store(true, Ordering::Release);
+        }
+        Ok(())
     }
 
     fn reader(&self) -> MutexGuard<'_, Connection> {
@@ -198,29 +202,6 @@ impl Archive {
     /// the event's id. [`Self::signers`] knows of the others.
     pub fn drop_just_stored<T>(&self, items: &mut Vec<T>, call: impl Fn(&T) -> (u64, i64)) {
         self.recent.lock().retain_unknown(items, call);
-    }
-
-    /// For each event, the nodes that have signed one with its id, and the kinds of their blocks.
-    pub fn signers<'e>(
-        &self,
-        events: impl Iterator<Item = &'e Event>,
-    ) -> Result<Vec<Vec<(u64, Kind)>>> {
-        let mut db = self.writer.lock();
-        let db = db.transaction()?;
-        let of = |event: &Event| {
-            let sql = "SELECT epoch FROM epochs INDEXED BY epochs_by_time WHERE newest >= ?1 AND oldest <= ?1";
-            let mut signers = Vec::new();
-            for (epoch,) in rows(&db, sql, [event.time.cast_signed()])? {
-                for row in search::with_id(&db, epoch, id_term(event.account, &event.id))?.keys() {
-                    let found = rows(&db, "SELECT node, kind FROM blocks WHERE row = ?", [row])?;
-                    let known =
-                        |(node, kind): (u64, i32)| (node, kind.try_into().unwrap_or_default());
-                    signers.extend(found.into_iter().map(known));
-                }
-            }
-            Ok(signers)
-        };
-        events.map(of).collect()
     }
 
     /// The events of the blocks behind row `after` and up to row `upto`, in the order of their arrival:

@@ -48,7 +48,7 @@ fn scan(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
 }
 
 /// The same for the term of an id, which may be in a bucket.
-pub(crate) fn with_id(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
+fn with_id(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
     let mut found = scan(db, epoch, term)?;
     for (_, row, place) in ids::within(db, epoch, &(term..=term))? {
         found.entry(row).or_default().push(place);

@@ -1,7 +1,7 @@
 //! The archive beside a plain list of events.
 
 use proptest::prelude::*;
-use tidegate_audit::{Filter, Identity, Opened, uuid};
+use tidegate_audit::{Filter, Identity, Kind, Opened, id_term, uuid};
 
 use super::*;
 
@@ -48,7 +48,7 @@ proptest! {
         let (archive, mut expected) = (Archive::in_memory().unwrap(), Vec::new());
         for (at, (start, events)) in arrivals.into_iter().enumerate() {
             if at == buckets_from {
-                archive.use_buckets();
+                archive.use_buckets().unwrap();
             }
             let events: Vec<_> = events.into_iter().map(|(id, later)| event(id, start + later)).collect();
             expected.extend(events.clone());
@@ -122,13 +122,13 @@ fn summaries_pass_over_epochs_without_a_match_and_expire_with_them() {
 #[test]
 fn ids_in_buckets_are_summarized_and_expire() {
     let archive = Archive::in_memory().unwrap();
-    archive.use_buckets();
+    archive.use_buckets().unwrap();
     for epoch in 1..=4 {
         let events = (0..64).map(|n| event(128 * epoch + 2 * n, epoch.into())).collect();
         archive.append(&blocks(1, Kind::Calls, events), &[], 9).unwrap();
     }
     let count = |sql| value::<u64>(&archive.reader(), sql, []).unwrap().unwrap();
-    assert!(count("SELECT count(*) FROM terms") < 64, "no id has a row");
+    assert_eq!(count("SELECT count(*) FROM terms"), 4 * 16, "a block has 16 terms besides its ids");
     while archive.summarize().unwrap() {}
     for id in (128..512).step_by(2) {
         let (term, mut sieve) = (id_term(1, &event(id, 0).id), eras::Sieve::default());
@@ -195,6 +195,27 @@ fn no_node_hides_anothers_event_under_its_id() {
     );
     let known = archive.signers([event(0, 7), event(2, 7)].iter()).unwrap();
     assert!(known[0].contains(&(2, Kind::Recovered)) && known[1].is_empty());
+}
+
+#[test]
+fn signers_are_found_in_all_epochs_that_were_not_over_before_the_event() {
+    const HOUR: u64 = 3_600_000;
+    let folder = tempfile::tempdir().unwrap();
+    let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
+    open().use_buckets().unwrap();
+    let events: Vec<_> = (0..64).map(|id| event(id, 3 * HOUR)).collect();
+    // Each block fills an epoch. The first one claims events of the future.
+    for node in 1..=4 {
+        let now = [HOUR, 2 * HOUR, 3 * HOUR, 99 * HOUR][usize::try_from(node - 1).unwrap()];
+        open().append(&blocks(node, Kind::Calls, events.clone()), &[], now).unwrap();
+    }
+    let mut expected = vec![[2, 3, 4].map(|node| (node, Kind::Calls)).to_vec(); 64];
+    expected.push(Vec::new());
+    assert_eq!(open().signers(events.iter().chain([&event(64, 3 * HOUR)])).unwrap(), expected);
+    assert_eq!(
+        value(&open().reader(), "SELECT count(DISTINCT row) FROM ids", []).unwrap(),
+        Some(4)
+    );
 }
 
 #[test]

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use prost::Message;
 use tidegate_authn::{NodeKey, merkle, verify_signature};
 
-use crate::{Event, Found, Glance, Index, alarms, event::RESOURCES_MAX};
+use crate::{Event, Found, Glance, Index, alarms, event::RESOURCES_MAX, fields::put_bytes};
 
 const PURPOSE: &str = "tidegate audit block v1";
 /// A block takes no more events once they have this many bytes.
@@ -109,7 +109,7 @@ pub struct Opened {
     pub block: Block,
     /// Its name.
     pub name: Name,
-    /// Its contents.
+    /// Its contents. The events are left out where the index stands for them.
     pub contents: Contents,
     /// The index of its events.
     pub index: Index,
@@ -169,25 +169,29 @@ impl Block {
 
     /// A block like this one with these contents, not signed yet.
     pub fn holding(&self, contents: Contents) -> Opened {
-        let block = Self { body: pack(&contents), ..self.clone() };
-        Opened {
-            name: block.name(),
-            block,
-            contents,
-            index: Index::default(),
-            refusals: Vec::new(),
-        }
+        Self { body: pack(&contents), ..self.clone() }.opened(contents)
+    }
+
+    fn opened(self, contents: Contents) -> Opened {
+        let (index, refusals) = (Index::default(), Vec::new());
+        Opened { name: self.name(), block: self, contents, index, refusals }
     }
 
     /// As many blocks like this one as the events need, numbered on from `first`.
     pub fn sealing(mut self, events: &Unsealed) -> Vec<Opened> {
-        let seal = |Part { events, index, .. }| {
-            let opened =
-                Opened { index, ..self.holding(Contents { events, ..Contents::default() }) };
-            self.first += opened.contents.events.len() as u64;
-            opened
+        let mut contents = Vec::new();
+        let seal = |Part { events, index, .. }: &Part| {
+            // As `Contents` encodes them. Nobody reads them from the opened block again.
+            contents.clear();
+            for event in events {
+                put_bytes(&mut contents, 1, event);
+            }
+            let block =
+                Self { body: lz4_flex::compress_prepend_size(&contents).into(), ..self.clone() };
+            self.first += events.len() as u64;
+            Opened { index: index.clone(), ..block.opened(Contents::default()) }
         };
-        events.0.iter().cloned().map(seal).collect()
+        events.0.iter().map(seal).collect()
     }
 
     /// The same for events that are not encoded yet.

@@ -1,7 +1,7 @@
 //! Reads and writes the fields of a protobuf message in place. A decoded event has some forty
 //! allocations, and they were most of what the trail cost a write.
 
-use prost::encoding::{decode_varint, encode_varint};
+use prost::encoding::decode_varint;
 
 /// The value of a field.
 #[derive(Clone, Copy, Debug)]
@@ -36,13 +36,19 @@ impl<'a> Field<'a> {
 
 #[inline]
 fn varint(rest: &mut &[u8]) -> Option<u64> {
-    match **rest {
-        [small @ ..0x80, ref tail @ ..] => {
-            *rest = tail;
-            Some(small.into())
-        }
-        _ => decode_varint(rest).ok(),
-    }
+    // Keys and lengths have one byte or two.
+    let (number, tail) = match **rest {
+        [low @ ..0x80, ref tail @ ..] => (low.into(), tail),
+        [low, high @ ..0x80, ref tail @ ..] => (u64::from(low & 0x7f) | u64::from(high) << 7, tail),
+        _ => return long_varint(rest),
+    };
+    *rest = tail;
+    Some(number)
+}
+
+#[inline(never)]
+fn long_varint(rest: &mut &[u8]) -> Option<u64> {
+    decode_varint(rest).ok()
 }
 
 /// Takes the first field off a message. `None`: there is none, it is malformed, or it is a group.
@@ -63,11 +69,12 @@ pub(crate) fn next<'a>(rest: &mut &'a [u8]) -> Option<(u32, Field<'a>)> {
 }
 
 #[inline]
-fn put_varint(out: &mut Vec<u8>, number: u64) {
-    match u8::try_from(number) {
-        Ok(small @ ..0x80) => out.push(small),
-        _ => encode_varint(number, out),
+fn put_varint(out: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        out.push(number.to_le_bytes()[0] | 0x80);
+        number >>= 7;
     }
+    out.push(number.to_le_bytes()[0]);
 }
 
 /// Appends a number, unless it is 0.

@@ -40,6 +40,12 @@ pub enum Attribute {
     Category = 13,
 }
 
+/// One step of FNV-1a.
+#[inline]
+fn step(hash: u64, byte: u8) -> u64 {
+    (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
+}
+
 impl Attribute {
     /// The names of `LookupEvents`: AWS's eight, and Tidegate's own.
     pub const NAMED: [(&str, Self); 13] = [
@@ -66,11 +72,19 @@ impl Attribute {
     /// The term of a value in an account: FNV-1a, without regard to case. An ARN has the term of its
     /// name. Collisions cost time alone, since every event that a term finds is compared.
     pub fn term(self, account: u64, value: &str) -> i64 {
-        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3);
-        let start =
-            step(account.to_le_bytes().into_iter().fold(0xcbf2_9ce4_8422_2325, step), self as u8);
-        let name = short_name(value).bytes();
-        name.fold(start, |hash, byte| step(hash, byte.to_ascii_lowercase())).cast_signed()
+        let mut hash = self.seed(account);
+        for byte in short_name(value).as_bytes() {
+            hash = step(hash, byte.to_ascii_lowercase());
+        }
+        hash.cast_signed()
+    }
+
+    fn seed(self, account: u64) -> u64 {
+        let mut hash = 0xcbf2_9ce4_8422_2325;
+        for byte in &account.to_le_bytes() {
+            hash = step(hash, *byte);
+        }
+        step(hash, self as u8)
     }
 
     fn visit(self, event: &Glance<'_>, mut value: impl FnMut(&str)) {
@@ -102,7 +116,9 @@ impl Attribute {
 
 /// The term that finds an event by its id.
 pub fn id_term(account: u64, id: &[u8]) -> i64 {
-    with_uuid(id, |id| Attribute::EventId.term(account, id))
+    // A UUID has no slash and no capital letter.
+    let seed = Attribute::EventId.seed(account);
+    with_uuid(id, |id| id.bytes().fold(seed, step)).cast_signed()
 }
 
 /// All that an archive needs to know of a block's events.

@@ -138,6 +138,7 @@ fn skip_text(field: Field<'_>) -> Option<()> {
 }
 
 /// The first two fields of a message whose first `texts` fields are all texts.
+#[inline]
 pub(crate) fn pair(mut rest: &[u8], texts: u32) -> Option<(&[u8], &[u8])> {
     let mut pair = (&[][..], &[][..]);
     while !rest.is_empty() {

@@ -24,25 +24,39 @@ pub(crate) const PHRASES: &[u8] = b"UpdateAssumeRolePolicyCreateAccessKeyPermiss
 const WORD: usize = 4;
 /// A block ends in so many literals, and no match begins in its last twelve bytes.
 const END: (usize, usize) = (5, 12);
-const SLOT_BITS: u32 = 11;
 
-/// For each hash of four bytes, the last place where they stood. Places count from the first phrase.
-type Table = [u16; 1 << SLOT_BITS];
+/// For each hash of four bytes, the last place where they stood. `N` is a power of two.
+struct Table<const N: usize>([u16; N]);
 
-/// Notes the bytes at a place, and gives the last place with their hash.
+/// The hash of the first four bytes.
 #[inline]
-fn swap(table: &mut Table, bytes: &[u8], place: usize) -> Option<usize> {
-    let hash = u32::from_le_bytes(*bytes.first_chunk()?).wrapping_mul(0x9e37_79b1);
-    let slot = table.get_mut((hash >> (32 - SLOT_BITS)) as usize)?;
-    Some(core::mem::replace(slot, u16::try_from(place).ok()?).into())
+fn hash(bytes: &[u8]) -> Option<u32> {
+    Some(u32::from_le_bytes(*bytes.first_chunk()?).wrapping_mul(0x9e37_79b1))
 }
 
-/// Notes every `step`th place of bytes that begin at the place `start`.
-fn learn(table: &mut Table, bytes: &[u8], start: usize, step: usize) {
-    let mut at = 0;
-    while let Some(rest) = bytes.get(at..) {
-        swap(table, rest, start + at);
-        at += step;
+impl<const N: usize> Table<N> {
+    /// A table with every `step`th place of these bytes.
+    fn of(bytes: &[u8], step: usize) -> Self {
+        let (mut table, mut at) = (Self([0; N]), 0);
+        while let Some(hash) = bytes.get(at..).and_then(hash) {
+            table.set(hash, at);
+            at += step;
+        }
+        table
+    }
+
+    #[inline]
+    fn get(&self, hash: u32) -> usize {
+        self.0.get((hash >> (32 - N.ilog2())) as usize).map_or(0, |place| usize::from(*place))
+    }
+
+    #[inline]
+    fn set(&mut self, hash: u32, place: usize) {
+        if let (Some(slot), Ok(place)) =
+            (self.0.get_mut((hash >> (32 - N.ilog2())) as usize), u16::try_from(place))
+        {
+            *slot = place;
+        }
     }
 }
 
@@ -93,30 +107,31 @@ fn put_sequence(out: &mut Vec<u8>, literals: &[u8], found: Option<(u16, usize)>)
 
 /// Appends the size and the block of an event to `entry`, whose first `command_bytes` are the command.
 pub(crate) fn pack(entry: &mut Vec<u8>, command_bytes: usize, has_phrases: bool, event: &[u8]) {
-    static OF_PHRASES: LazyLock<Table> = LazyLock::new(|| {
-        let mut table = [0; _];
-        learn(&mut table, PHRASES, 0, 1);
-        table
-    });
-    let (phrases, mut table) = if has_phrases { (PHRASES, *OF_PHRASES) } else { (&[][..], [0; _]) };
-    learn(&mut table, entry.get(..command_bytes).unwrap_or_default(), phrases.len(), 3);
+    static OF_PHRASES: LazyLock<Table<2_048>> = LazyLock::new(|| Table::of(PHRASES, 1));
+    let (phrases, of_phrases) = (if has_phrases { PHRASES } else { &[] }, &*OF_PHRASES);
+    // Its places count from the start of the command, and the event follows that.
+    let mut own = Table::<1_024>::of(entry.get(..command_bytes).unwrap_or_default(), 3);
     entry.extend_from_slice(&u32::try_from(event.len()).unwrap_or(0).to_le_bytes());
-    let start = phrases.len() + command_bytes;
     let matched = event.get(..event.len().saturating_sub(END.0)).unwrap_or_default();
     // The bytes before `done` are packed.
     let (mut done, mut at) = (0, 0);
     while at + END.1 <= event.len() {
-        let rest = matched.get(at..).unwrap_or_default();
-        let Some(place) = swap(&mut table, rest, start + at) else { break };
-        let (source, from) = if place < phrases.len() {
-            (phrases, place)
-        } else if place < start {
-            (entry.get(..command_bytes).unwrap_or_default(), place - phrases.len())
-        } else {
-            (event, place - start)
+        let (rest, here) = (matched.get(at..).unwrap_or_default(), command_bytes + at);
+        let Some(hash) = hash(rest) else { break };
+        let (place, phrase) = (own.get(hash), of_phrases.get(hash));
+        own.set(hash, here);
+        let (mut source, mut from) = match place.checked_sub(command_bytes) {
+            Some(from) => (event, from),
+            None => (entry.get(..command_bytes).unwrap_or_default(), place),
         };
-        let length = common(source.get(from..).unwrap_or_default(), rest);
-        let (WORD.., Ok(distance @ 1..)) = (length, u16::try_from(start + at - place)) else {
+        let (mut length, mut distance) =
+            (common(source.get(from..).unwrap_or_default(), rest), here - place);
+        let phrased = common(phrases.get(phrase..).unwrap_or_default(), rest);
+        if phrased > length {
+            (source, from, length, distance) =
+                (phrases, phrase, phrased, phrases.len() - phrase + here);
+        }
+        let (WORD.., Ok(distance @ 1..)) = (length, u16::try_from(distance)) else {
             at += 1;
             continue;
         };

@@ -5,7 +5,7 @@ use prost::{Message as _, encoding::encode_varint, length_delimiter_len};
 
 use crate::{
     BadBlock, Event, block,
-    fields::{put_bytes, put_number, put_with},
+    fields::{self, Field, put_bytes, put_number, put_with},
     id_term,
     packing::{PHRASES, pack},
 };
@@ -63,6 +63,8 @@ pub struct PendingRows {
     open: Vec<u8>,
     /// The phrases and the last command.
     dictionary: Vec<u8>,
+    /// Bytes of the full rows before they were packed.
+    full_bytes: usize,
 }
 
 /// The key of a message's first field, if that has a length.
@@ -89,6 +91,7 @@ impl PendingRows {
     fn close(&mut self) {
         if !self.open.is_empty() {
             self.full.push(lz4_flex::compress_prepend_size(&self.open).into());
+            self.full_bytes += self.open.len();
             self.open.clear();
         }
     }
@@ -134,6 +137,11 @@ impl PendingRows {
         Some(())
     }
 
+    /// Bytes of the rows when they are unpacked.
+    pub fn bytes(&self) -> usize {
+        self.full_bytes + self.open.len()
+    }
+
     /// The packed rows.
     pub fn finish(mut self) -> Vec<Bytes> {
         self.close();
@@ -157,25 +165,23 @@ struct Head {
     account: u64,
 }
 
-/// The fields of a [`Pending`] that a voter reads when it applies the entry.
-#[derive(prost::Message)]
-struct Label {
-    #[prost(uint64, tag = "2")]
-    node: u64,
-    #[prost(uint64, tag = "9")]
-    id_term: u64,
-}
-
 impl Held {
-    /// Adds an entry that carries this encoded [`Pending`]. False if that names no id.
-    pub fn add(&mut self, index: u64, carried: &[u8]) -> bool {
-        let Ok(Label { node, id_term: id_term @ 1.. }) = Label::decode(carried) else {
-            return false;
-        };
+    /// The node and the term that an entry's encoded [`Pending`] names; `None`: it is not [`Form::Labeled`].
+    pub fn label(mut carried: &[u8]) -> Option<(u64, i64)> {
+        // They are the first two fields that `Carried` writes.
+        match (fields::next(&mut carried)?, fields::next(&mut carried)?) {
+            ((2, Field::Number(node)), (9, Field::Number(term))) => {
+                Some((node, term.cast_signed()))
+            }
+            _ => None,
+        }
+    }
+
+    /// Adds an entry with its label.
+    pub fn add(&mut self, index: u64, (node, id_term): (u64, i64)) {
         self.indexes.push(index);
         self.nodes.push(node);
-        self.id_terms.push(id_term.cast_signed());
-        true
+        self.id_terms.push(id_term);
     }
 
     /// The index, the node and the term of each entry.

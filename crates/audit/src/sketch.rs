@@ -1,7 +1,10 @@
 //! An event while its call runs. It is encoded from the start, in one buffer.
 
-use core::{fmt::Display, ops::Range};
-use std::{borrow::Cow, io::Write as _};
+use core::{
+    fmt::{self, Display},
+    ops::Range,
+};
+use std::borrow::Cow;
 
 use prost::Message as _;
 
@@ -48,13 +51,20 @@ pub enum Number {
 #[derive(Clone, Debug, Default)]
 pub struct Sketch {
     bytes: Vec<u8>,
-    /// For each tag, one more than the start of its first field; 0: there is none.
-    starts: [u32; tag::END as usize],
+    /// For each tag, the start and end of a run of whole fields that has all with that tag.
+    spans: [(u32, u32); tag::END as usize],
 }
 
 /// Appends a text. A vector takes all that it gets.
 fn show(out: &mut Vec<u8>, text: &dyn Display) {
-    let _never_fails = write!(out, "{text}");
+    struct Shown<'a>(&'a mut Vec<u8>);
+    impl fmt::Write for Shown<'_> {
+        fn write_str(&mut self, text: &str) -> fmt::Result {
+            self.0.extend_from_slice(text.as_bytes());
+            Ok(())
+        }
+    }
+    let _never_fails = fmt::write(&mut Shown(out), format_args!("{text}"));
 }
 
 impl Sketch {
@@ -68,7 +78,7 @@ impl Sketch {
     /// The same from an event.
     pub fn of(event: &Event) -> Self {
         let mut sketch = Self { bytes: event.encode_to_vec(), ..Self::default() };
-        sketch.find_starts();
+        sketch.find_spans();
         sketch
     }
 
@@ -98,24 +108,27 @@ impl Sketch {
     }
 
     #[inline]
-    fn start(&self, tag: u32) -> Option<usize> {
-        (*self.starts.get(tag as usize)? as usize).checked_sub(1)
+    fn span(&self, tag: u32) -> Range<usize> {
+        self.spans.get(tag as usize).map_or(0..0, |(start, end)| *start as usize..*end as usize)
     }
 
+    /// Notes the place of a field behind all others of its tag.
     #[inline]
-    fn note_start(&mut self, tag: u32, start: usize) {
-        if let Some(known @ 0) = self.starts.get_mut(tag as usize) {
-            *known = u32::try_from(start + 1).unwrap_or(0);
+    fn widen(&mut self, tag: u32, place: Range<usize>) {
+        if let (Some(span), Ok(start), Ok(end)) =
+            (self.spans.get_mut(tag as usize), place.start.try_into(), place.end.try_into())
+        {
+            *span = (if span.0 == span.1 { start } else { span.0 }, end);
         }
     }
 
-    fn find_starts(&mut self) {
+    fn find_spans(&mut self) {
         let bytes = core::mem::take(&mut self.bytes);
         let (mut rest, mut start) = (&bytes[..], 0);
-        self.starts.fill(0);
+        self.spans.fill((0, 0));
         while let Some((tag, _)) = fields::next(&mut rest) {
-            self.note_start(tag, start);
-            start = bytes.len() - rest.len();
+            let end = bytes.len() - rest.len();
+            self.widen(tag, core::mem::replace(&mut start, end)..end);
         }
         self.bytes = bytes;
     }
@@ -123,27 +136,32 @@ impl Sketch {
     /// The fields with a tag, each with its place.
     #[inline]
     fn all(&self, tag: u32) -> impl Iterator<Item = (Range<usize>, Field<'_>)> {
-        let end = self.bytes.len();
-        let mut rest = self.bytes.get(self.start(tag).unwrap_or(end)..).unwrap_or_default();
+        let span = self.span(tag);
+        let (end, mut rest) = (span.end, self.bytes.get(span).unwrap_or_default());
         core::iter::from_fn(move || {
-            loop {
+            while !rest.is_empty() {
                 let start = end - rest.len();
                 let (found, field) = fields::next(&mut rest)?;
                 if found == tag {
                     return Some((start..end - rest.len(), field));
                 }
             }
+            None
         })
     }
 
     fn first(&self, tag: u32) -> Option<Field<'_>> {
-        Some(self.all(tag).next()?.1)
+        Some(fields::next(&mut self.bytes.get(self.span(tag))?)?.1)
     }
 
+    /// Removes a whole field.
     fn remove(&mut self, place: Option<Range<usize>>) {
-        if let Some(place) = place {
-            self.bytes.drain(place);
-            self.find_starts();
+        let Some(place) = place.filter(|place| !place.is_empty()) else { return };
+        let [end, length] = [place.end, place.len()].map(|at| u32::try_from(at).unwrap_or(0));
+        self.bytes.drain(place);
+        for span in &mut self.spans {
+            span.0 -= if span.0 >= end { length } else { 0 };
+            span.1 -= if span.1 >= end { length } else { 0 };
         }
     }
 
@@ -151,16 +169,14 @@ impl Sketch {
     fn append(&mut self, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
         let start = self.bytes.len();
         write(&mut self.bytes);
-        if self.bytes.len() > start {
-            self.note_start(tag, start);
-        }
+        self.widen(tag, start..self.bytes.len());
     }
 
+    /// The same for a tag that has one field at most.
     #[inline]
     fn replace(&mut self, tag: u32, write: impl FnOnce(&mut Vec<u8>)) {
-        if self.start(tag).is_some() {
-            let old = self.all(tag).next().map(|(place, _)| place);
-            self.remove(old);
+        if !self.span(tag).is_empty() {
+            self.remove(Some(self.span(tag)));
         }
         self.append(tag, write);
     }
@@ -262,7 +278,7 @@ impl Sketch {
     ) {
         let resource = start_of(resource);
         self.add_resource(resource);
-        if self.start(tag::CHECKS).is_some() {
+        if !self.span(tag::CHECKS).is_empty() {
             let same = (action.as_bytes(), resource.as_bytes());
             self.remove(self.place(tag::CHECKS, |known| known == same));
             let last = self.all(tag::CHECKS).nth(RESOURCES_MAX - 1).map(|(place, _)| place);

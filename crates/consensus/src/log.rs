@@ -26,6 +26,8 @@ use crate::{
 
 /// Entries that one read gives at most; openraft asks again.
 const READ_MAX: u64 = 4_096;
+/// A purge that has met holds is tried again after so many entries.
+const FINISH_EVERY: u64 = 2_048;
 /// A purge deletes so many indexes without looking whether they have entries.
 const BLIND_MAX: u64 = 1 << 17;
 /// Bytes of entries that one append to a peer carries at most: below the transport's message limit.
@@ -37,6 +39,8 @@ pub(crate) struct GroupLog {
     group: GroupId,
     store: NodeStore,
     tail: Arc<Mutex<Tail>>,
+    /// The index of the last purge, while entries up to it are still held.
+    unfinished: Option<u64>,
 }
 
 pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
@@ -45,7 +49,7 @@ pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) ->
 
 impl GroupLog {
     pub(crate) fn new(group: GroupId, store: NodeStore) -> Self {
-        Self { group, store, tail: Arc::default() }
+        Self { group, store, tail: Arc::default(), unfinished: None }
     }
 
     fn meta_key(&self, name: &str) -> Bytes {
@@ -89,6 +93,17 @@ impl GroupLog {
             batch.delete(Tree::Log, key);
         }
         Ok(())
+    }
+
+    /// Removes the entries up to an index, but for those that are held.
+    fn remove_unheld(&mut self, upto: u64, batch: &mut Batch) -> io::Result<()> {
+        let held = holds::held(self.group, &self.store)?.filter(|held| *held.start() <= upto);
+        self.unfinished = held.is_some().then_some(upto);
+        let Some(held) = held else { return self.remove_purged(0, upto, batch) };
+        if let Some(before) = held.start().checked_sub(1) {
+            self.remove_purged(0, before, batch)?;
+        }
+        self.remove_purged(held.end().saturating_add(1), upto, batch)
     }
 
     /// Removes the entries from `from` to `to`, mostly without reading them.
@@ -202,6 +217,12 @@ impl RaftLogStorage<Types> for GroupLog {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let mut batch = Batch::default();
+        // Entries that waited for the next purge would reach sled.
+        if let Some(upto) = self.unfinished
+            && entries.iter().any(|entry| entry.log_id.index.is_multiple_of(FINISH_EVERY))
+        {
+            self.remove_unheld(upto, &mut batch)?;
+        }
         for entry in &entries {
             batch.put(Tree::Log, self.log_key(entry.log_id.index), row::seal(&wire::entry(entry)));
         }
@@ -228,16 +249,7 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let mut batch = Batch::default();
         batch.put(Tree::Meta, self.meta_key("purged"), row::seal(&wire::log_id(&log_id)));
-        let upto = log_id.index;
-        match holds::held(self.group, &self.store)? {
-            None => self.remove_purged(0, upto, &mut batch)?,
-            Some(held) => {
-                if let Some(before) = held.start().checked_sub(1) {
-                    self.remove_purged(0, before.min(upto), &mut batch)?;
-                }
-                self.remove_purged(held.end().saturating_add(1), upto, &mut batch)?;
-            }
-        }
+        self.remove_unheld(log_id.index, &mut batch)?;
         self.tail.lock().purge(log_id.index);
         self.apply(&batch)
     }

@@ -81,6 +81,19 @@ impl CompiledPolicy {
             .any(|s| s.effect == crate::StatementEffect::Allow && s.covers_action(request))
     }
 
+    /// False if no allow can name an action of this service, whose name is in lower case. It looks at
+    /// the first letter of each pattern alone.
+    pub fn may_allow_in(&self, service: &str) -> bool {
+        let first = service.bytes().next();
+        let fits = |pattern: &str| {
+            matches!(pattern.bytes().next(), Some(b'*' | b'?')) || pattern.bytes().next() == first
+        };
+        self.statements.iter().any(|s| {
+            s.effect == crate::StatementEffect::Allow
+                && (s.actions.negated || s.actions.patterns.iter().any(|pattern| fits(pattern)))
+        })
+    }
+
     /// True where a statement has a condition or a variable.
     pub(crate) fn asks_for_context(&self) -> bool {
         self.statements.iter().any(CompiledStatement::asks_for_context)

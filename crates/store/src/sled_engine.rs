@@ -28,10 +28,10 @@ use crate::{
 };
 
 /// Bytes that are gathered before they are handed to the database: many rewrites of a row become one, and the start after a crash reads
-/// no more than four times this.
+/// no more than five times this.
 const GATHERED_MAX: usize = 16 << 20;
 /// Older journals that are kept for their rows of Raft's log. With the present one they hold what a busy group writes between two purges.
-const HELD_JOURNALS: usize = 2;
+const HELD_JOURNALS: usize = 3;
 /// They are kept only while the disk has so many bytes beyond its reserve.
 const HOLDING_ROOM: u64 = 256 << 20;
 /// Bytes of a segment of the database file. sled writes whatever exceeds a quarter of it into a file of its own, without an fsync. A

@@ -13,6 +13,7 @@ use std::{
 };
 
 use tidegate_client::{Client, Credentials};
+use tidegate_proto::cluster::v1::DescribeClusterRequest;
 use tidegate_proto::iam::v1::{
     CreateAccessKeyRequest, CreateUserRequest, PutUserPolicyRequest,
     iam_service_client::IamServiceClient,
@@ -100,6 +101,19 @@ async fn leader(cluster: &Cluster) -> Result<Vec<Client>, Failure> {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     Err("group 1 has no leader".into())
+}
+
+/// Waits until the apply versions stand still. A new cluster begins with the first, and its longer entries.
+async fn raised(client: &Client) -> Result<(), Failure> {
+    let mut before = Vec::new();
+    loop {
+        let groups = client.send(&DescribeClusterRequest {}).await?.groups;
+        let versions: Vec<u32> = groups.iter().map(|group| group.apply_version).collect();
+        if core::mem::replace(&mut before, versions) == before {
+            return Ok(());
+        }
+        tokio::time::sleep(Duration::from_secs(3)).await;
+    }
 }
 
 async fn users(client: &Client) -> Result<(), Failure> {
@@ -219,6 +233,7 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
     }
     let mut clients = leader(&cluster).await?;
     users(clients.first().ok_or("no connection")?).await?;
+    raised(clients.first().ok_or("no connection")?).await?;
     if args.user {
         clients = as_user(clients).await?;
     }

@@ -27,7 +27,10 @@ fn grants(policy: &Arc<CompiledPolicy>) -> bool {
         (Principal::anonymous(), actions.collect(), Context::default())
     });
     let (anybody, actions, context) = &*ASKED;
-    actions.iter().any(|action| policy.may_allow(&Request::new(anybody, action, "*", context)))
+    policy.may_allow_in("iam")
+        && actions
+            .iter()
+            .any(|action| policy.may_allow(&Request::new(anybody, action, "*", context)))
 }
 
 impl AccountState {

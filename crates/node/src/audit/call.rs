@@ -313,7 +313,7 @@ impl Draft {
         facts::add_resources(event, None, &self.response);
         let other = facts::other_account(event, [&self.request, &self.response], || operator(core));
         event.set_number(Number::SharedWith, other.unwrap_or(0));
-        let is_open = succeeds && !event.has_fact(alarms::ADMINISTRATOR);
+        let is_open = succeeds && facts::changes_policies(event);
         if let Some(before) = self.state.as_ref().filter(|_| is_open) {
             // The first call sees the account before the change, the second one after it.
             let view = core.views.load();

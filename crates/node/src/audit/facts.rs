@@ -233,8 +233,8 @@ pub(super) fn other_account(
     found.filter(|_| event.who().account != 0)
 }
 
-/// Notes that a call changes the policies of somebody who can grant rights in this state of the account.
-pub(super) fn note_administrator(event: &mut Sketch, account: &AccountState) {
+/// True for a call that changes the policies of an entity.
+pub(super) fn changes_policies(event: &Sketch) -> bool {
     const ENDINGS: [&str; 7] = [
         "UserPolicy",
         "GroupPolicy",
@@ -245,19 +245,20 @@ pub(super) fn note_administrator(event: &mut Sketch, account: &AccountState) {
         "FromGroup",
     ];
     let name = event.text(Text::Name);
-    if event.number(Number::ReadOnly) == 0 && ENDINGS.iter().any(|ending| name.ends_with(ending)) {
-        // A policy that is attached to somebody else stays as it is.
-        let is_changed = |arn: &&str| {
-            (resource_type(arn) == "AWS::IAM::Policy") == name.ends_with("PolicyVersion")
-        };
-        let grants = event.resources().any(|arn| account.grants_rights(arn));
-        let found = event
-            .resources()
-            .filter(is_changed)
-            .find(|arn| grants || account.is_administrator(arn));
-        if let Some(arn) = found.map(str::to_owned) {
-            event.note(alarms::ADMINISTRATOR, &arn);
-        }
+    event.number(Number::ReadOnly) == 0 && ENDINGS.iter().any(|ending| name.ends_with(ending))
+}
+
+/// Notes that such a call is about somebody who can grant rights in this state of the account.
+/// The first one that was found stays.
+pub(super) fn note_administrator(event: &mut Sketch, account: &AccountState) {
+    // A policy that is attached to somebody else stays as it is.
+    let is_version = event.text(Text::Name).ends_with("PolicyVersion");
+    let is_changed = |arn: &&str| (resource_type(arn) == "AWS::IAM::Policy") == is_version;
+    let grants = event.resources().any(|arn| account.grants_rights(arn));
+    let found =
+        event.resources().filter(is_changed).find(|arn| grants || account.is_administrator(arn));
+    if let Some(arn) = found.filter(|_| !event.has_fact(alarms::ADMINISTRATOR)).map(str::to_owned) {
+        event.note(alarms::ADMINISTRATOR, &arn);
     }
 }
 

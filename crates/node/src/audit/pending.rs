@@ -19,7 +19,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tidegate_audit::{Event, Held, Kind, Pending, PendingRow, PendingRows, Sketch};
 use tidegate_consensus::{ENTRY_MAX, held_payload, hold_key, holds_prefix};
-use tidegate_model::{Envelope, Outcome, command::OutcomeResult};
+use tidegate_model::{Envelope, Outcome, command::OutcomeResult, version::HELD_EVENTS};
 use tidegate_policy::AccountId;
 use tidegate_query::Refusal;
 use tidegate_replica::{GroupId, NodeId};
@@ -35,6 +35,8 @@ const NO_GROUP: GroupId = GroupId(u32::MAX);
 const EVENT_BYTES_MAX: usize = 56 << 10;
 /// Rows that are read at once, and such steps in one turn.
 const STEP: usize = 64;
+/// One turn takes no more holds of a group once it has unpacked so many bytes.
+const TURN_BYTES: usize = 8 << 20;
 /// Most events have arrived after this time, in milliseconds.
 const USUAL_MILLIS: u64 = 2_000;
 /// A voter waits this long for the called node's event, and some more by its number, so that the
@@ -66,15 +68,17 @@ fn place(group: GroupId, index: u64) -> String {
 #[derive(Debug)]
 pub(crate) struct Applying {
     group: GroupId,
-    held: Held,
+    /// `None`: an older build may yet open this store, and would not know of a hold.
+    held: Option<Held>,
     copies: PendingRows,
     /// The index of the last copy. It names their rows.
     last: Option<u64>,
 }
 
 impl Applying {
-    pub(crate) fn of(group: GroupId) -> Self {
-        Self { group, held: Held::default(), copies: PendingRows::default(), last: None }
+    pub(crate) fn of(group: GroupId, version: u32) -> Self {
+        let held = (version >= HELD_EVENTS).then(Held::default);
+        Self { group, held, copies: PendingRows::default(), last: None }
     }
 
     /// Adds the event that an entry carries, with the entry's outcome.
@@ -83,8 +87,13 @@ impl Applying {
             Some(OutcomeResult::Rejection(rejection)) => Some(rejection),
             _ => None,
         };
-        if carried.1.is_empty() || rejection.is_none() && self.held.add(index, &carried.1) {
+        if carried.1.is_empty() {
             return;
+        }
+        if let (Some(held), Some(label), None) =
+            (&mut self.held, Held::label(&carried.1), rejection)
+        {
+            return held.add(index, label);
         }
         let mut rest = Pending { place: place(self.group, index), ..Pending::default() };
         if let Some(rejection) = rejection {
@@ -106,9 +115,9 @@ impl Applying {
         if let Some(last) = self.last {
             put(batch, now, place(self.group, last).as_bytes(), self.copies);
         }
-        if let Some((first, last)) = self.held.indexes.first().zip(self.held.indexes.last()) {
-            let key = hold_key(self.group, &(*first..=*last));
-            batch.put(Tree::Local, key, Held { time: now, ..self.held }.encode_to_vec());
+        let held = Held { time: now, ..self.held.unwrap_or_default() };
+        if let Some((first, last)) = held.indexes.first().zip(held.indexes.last()) {
+            batch.put(Tree::Local, hold_key(self.group, &(*first..=*last)), held.encode_to_vec());
         }
     }
 }
@@ -150,8 +159,7 @@ fn copy(
         let copied = entry.and_then(|entry| {
             let carried = Envelope::from_bytes(&entry).ok()?.audit;
             // A log that has begun anew has other entries.
-            let label = Pending::decode(carried.clone()).ok()?;
-            ((label.node, label.id_term.cast_signed()) == (node, id_term)).then_some(())?;
+            Held::label(&carried).filter(|label| *label == (node, id_term))?;
             rows.add_of_entry((&entry, carried), ENTRY_MAX, &mut rest)
         });
         is_whole &= copied.is_some();
@@ -183,9 +191,10 @@ fn end_holds(store: &NodeStore, group: GroupId) -> io::Result<()> {
             let held = Held::decode(row).unwrap_or_default();
             let (copies, is_whole) = copy(store, group, held.entries())?;
             if !is_whole {
-                tracing::warn!(%group, "the log has lost audit events; the other voters have them");
+                tracing::warn!(%group, "this node's log has lost audit events");
             }
-            put(&mut batch, held.time, &key, copies);
+            // The writer may be copying a part of the same hold, under its key alone.
+            put(&mut batch, held.time, &[&key[..], b"whole"].concat(), copies);
             batch.delete(Tree::Local, key.clone());
             after = Some(key);
         }
@@ -228,24 +237,28 @@ fn lacking(core: &Core, mut open: Vec<Pending>) -> Result<Vec<(Kind, Event)>, Se
     }
     let all: Vec<_> = open.into_iter().filter_map(decode).collect();
     let signers = archive.signers(all.iter().map(|(event, _)| event)).map_err(internal)?;
-    let mut lacking = Vec::new();
+    let (mut lacking, mut changes) = (Vec::new(), Vec::new());
     for ((mut event, pending), signers) in all.into_iter().zip(signers) {
         if signers.contains(&(pending.node, Kind::Calls)) {
             continue;
         }
         if pending.place.is_empty() {
             lacking.push((Kind::Calls, event));
-            continue;
+        } else {
+            pending.complete(&mut event);
+            changes.push(event);
         }
-        pending.complete(&mut event);
+    }
+    let (view, signers) = (core.views.load(), archive.signers(changes.iter()).map_err(internal)?);
+    for (event, signers) in changes.iter().zip(signers) {
         // A read replica that carried the call knows its id, and must not stand in for the voters.
-        let (view, account) = (core.views.load(), AccountId::from_u64(event.account).ok());
+        let account = AccountId::from_u64(event.account).ok();
         let speaks = |node| account.is_some_and(|account| view.directory.speaks_for(node, account));
-        let signers = archive.signers([&event].into_iter()).map_err(internal)?.concat();
         if !signers.into_iter().any(|(node, kind)| kind == Kind::Recovered && speaks(node)) {
             // The called node saw the account only before the change.
-            let mut event = Sketch::of(&event);
-            if let Some(after) = account.and_then(|account| view.account(account).ok()) {
+            let mut event = Sketch::of(event);
+            let after = account.and_then(|account| view.account(account).ok());
+            if let Some(after) = after.filter(|_| facts::changes_policies(&event)) {
                 facts::note_administrator(&mut event, after);
             }
             lacking.push((Kind::Recovered, event.event()));
@@ -255,12 +268,20 @@ fn lacking(core: &Core, mut open: Vec<Pending>) -> Result<Vec<(Kind, Event)>, Se
 }
 
 /// The copies of a hold's events, but for those that have just been stored.
-fn open_of(core: &Core, group: GroupId, held: &Held) -> Result<PendingRows, ServiceError> {
+fn open_of(
+    core: &Core,
+    key: &[u8],
+    (group, held): &(GroupId, Held),
+) -> Result<PendingRows, ServiceError> {
     let mut open: Vec<_> = held.entries().collect();
     core.trail.archive.drop_just_stored(&mut open, |(_, node, id_term)| (*node, *id_term));
-    let (copies, is_whole) = copy(&core.store, group, open.into_iter()).map_err(internal)?;
-    if !is_whole {
-        tracing::warn!(%group, "the log has lost audit events; the other voters have them");
+    let (copies, is_whole) = copy(&core.store, *group, open.into_iter()).map_err(internal)?;
+    // The hold may have ended meanwhile, together with the log.
+    if !is_whole && core.store.engine().get(Tree::Local, key).map_err(internal)?.is_some() {
+        core.trail
+            .troubles
+            .lock()
+            .insert("its log has lost its copy of the records of some changes");
     }
     Ok(copies)
 }
@@ -285,8 +306,9 @@ impl Settling {
         let mut groups: BTreeSet<GroupId> = placed;
         groups.insert(GroupId::DIRECTORY);
         for queue in groups.into_iter().map(Some).chain([None]) {
+            let mut room = TURN_BYTES;
             for _ in 0..STEP {
-                match self.step(core, queue) {
+                match self.step(core, queue, &mut room) {
                     Ok(true) => {}
                     Ok(false) => break,
                     Err(error) => {
@@ -298,8 +320,8 @@ impl Settling {
         }
     }
 
-    /// True if more rows may be due.
-    fn step(&mut self, core: &Core, queue: Queue) -> Result<bool, ServiceError> {
+    /// True if more rows may be due. It takes the bytes of the events that it unpacks off `room`.
+    fn step(&mut self, core: &Core, queue: Queue, room: &mut usize) -> Result<bool, ServiceError> {
         let patience = PATIENCE.0 + PATIENCE.1 * u32::try_from(core.me.0 % 3).unwrap_or(0);
         let is_failing = core.trail.is_failing.load(Ordering::Acquire);
         let found = rows(&core.store, queue, self.after.get(&queue)).map_err(internal)?;
@@ -315,18 +337,18 @@ impl Settling {
             let of_key = || key.get(4..)?.first_chunk().copied().map(u64::from_be_bytes);
             let time = held.as_ref().map(|(_, held)| held.time).or_else(of_key).unwrap_or(0);
             let age = now(core).abs_diff(time);
-            if let Some((group, held)) = held.as_ref().filter(|_| age >= HOLD_MILLIS_MAX) {
-                put(&mut done, time, &key, open_of(core, *group, held)?);
-                self.after.remove(&None);
-            } else if age < USUAL_MILLIS || is_failing {
+            let must_end = held.is_some() && age >= HOLD_MILLIS_MAX;
+            if *room == 0 || !must_end && (age < USUAL_MILLIS || is_failing) {
                 break;
+            }
+            let copies = held.map(|held| open_of(core, &key, &held)).transpose()?;
+            *room = room.saturating_sub(copies.as_ref().map_or(0, PendingRows::bytes));
+            if must_end {
+                put(&mut done, time, &key, copies.unwrap_or_default());
+                self.after.remove(&None);
             } else {
-                let copies = match &held {
-                    Some((group, held)) => open_of(core, *group, held)?.finish(),
-                    None => vec![row],
-                };
-                let open =
-                    copies.iter().flat_map(|row| PendingRow::unpack(row).unwrap_or_default());
+                let rows = copies.map_or_else(|| vec![row], PendingRows::finish);
+                let open = rows.iter().flat_map(|row| PendingRow::unpack(row).unwrap_or_default());
                 let lacking = lacking(core, open.collect())?;
                 if !(lacking.is_empty() || has_listened && Duration::from_millis(age) >= patience) {
                     break;

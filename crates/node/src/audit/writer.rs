@@ -226,6 +226,9 @@ impl Writer {
                 archive.expire(ago(settings.search_days), ago(settings.keep_days))?;
             archive.append(&[], &[(AGE.to_owned(), self.age.to_be_bytes().to_vec())], 0)?;
         }
+        if core.views.load().directory.version() >= HELD_EVENTS {
+            archive.use_buckets()?;
+        }
         let is_low = core.trail.backlog.lock().is_low;
         if (core::mem::take(&mut self.has_summarized) || is_due) && !is_low {
             self.has_summarized = archive.summarize()?;
@@ -237,9 +240,6 @@ impl Writer {
         let free = core.trail.folder.as_ref().and_then(|folder| fs4::available_space(folder).ok());
         core.trail.backlog.lock().is_low =
             free.is_some_and(|free| free < core.config.audit.reserve_bytes);
-        if core.views.load().directory.version() >= HELD_EVENTS {
-            core.trail.archive.use_buckets();
-        }
         let written = self.flush(core);
         let was_failing = core.trail.is_failing.swap(written.is_err(), Ordering::AcqRel);
         core.metrics.audit_failing.set(written.is_err().into());

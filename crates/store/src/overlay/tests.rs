@@ -111,7 +111,7 @@ proptest! {
 
 #[test]
 fn a_log_that_is_purged_in_time_never_reaches_sled() {
-    for (reserve_bytes, in_sled, journals) in [(0, 0, 3), (u64::MAX / 2, 2, 1)] {
+    for (reserve_bytes, in_sled, journals) in [(0, 0, 4), (u64::MAX / 2, 2, 1)] {
         let folder = tempfile::tempdir().unwrap();
         let options = SledOptions { reserve_bytes, ..SledOptions::default() };
         let mut sled = SledEngine::open(folder.path(), options).unwrap();
@@ -128,12 +128,12 @@ fn a_log_that_is_purged_in_time_never_reaches_sled() {
             journals
         );
         // Unpurged rows reach sled later, and a start reads the rest from the journals.
-        for n in 9..12 {
+        for n in 9..13 {
             sled.apply(&batch(Tree::Log, &[(n, 1)])).unwrap();
         }
         assert!(sled.settled_rows(Tree::Log) >= 3);
         drop(sled);
-        assert_eq!(SledEngine::open(folder.path(), options).unwrap().settled_rows(Tree::Log), 5);
+        assert_eq!(SledEngine::open(folder.path(), options).unwrap().settled_rows(Tree::Log), 6);
     }
 }
 

@@ -7,6 +7,7 @@ use tidegate_audit::{Carried, Form, PendingRow};
 use tidegate_consensus::{
     Group, GroupConfig, RaftMessage, Timings, Transport, TransportError, held_payload, holds_prefix,
 };
+use tidegate_model::version::{HELD_EVENTS, RaiseVersion};
 use tidegate_replica::NodeId;
 
 use super::*;
@@ -57,6 +58,18 @@ async fn propose(group: &Group, envelope: &Envelope, event: &str) -> u64 {
     panic!("the group has no leader");
 }
 
+/// Makes the account, and raises the group to holds. Before that an event is copied.
+async fn begin(group: &Group, store: &NodeStore) -> u64 {
+    let first = propose(group, &history()[0], "old").await;
+    assert_eq!(copies(store), [("old".into(), format!("{GROUP}:{first}"), String::new())].into());
+    for version in 2..=HELD_EVENTS {
+        let command = Some(Command::RaiseVersion(RaiseVersion { version }));
+        let caller = history()[0].caller.clone();
+        propose(group, &Envelope { caller, command, ..Envelope::default() }, "").await;
+    }
+    first
+}
+
 /// Writes until a purge has taken an entry.
 async fn purge(group: &Group, store: &NodeStore, index: u64) {
     for _ in 0..500 {
@@ -81,12 +94,16 @@ async fn an_event_outlives_purges_a_restart_and_the_log_itself() {
     for begins_anew in [false, true] {
         let (store, history) = (store(), history());
         let group = start(&store).await;
-        let before = propose(&group, &history[0], "").await;
+        let before = begin(&group, &store).await;
+        let mut expected = copies(&store);
         let made = propose(&group, &history[1], "CreateUser AIDAada AIDAada AIDAada").await;
         let again = Envelope { request_id: "again".into(), ..history[1].clone() };
         let refused = propose(&group, &again, "refused").await;
-        let mut expected: BTreeSet<_> =
-            [("refused".into(), format!("{GROUP}:{refused}"), "EntityAlreadyExists".into())].into();
+        expected.insert((
+            "refused".into(),
+            format!("{GROUP}:{refused}"),
+            "EntityAlreadyExists".into(),
+        ));
         assert_eq!(copies(&store), expected, "only a refusal is copied at once");
         purge(&group, &store, refused).await;
         group.shutdown().await;
@@ -113,7 +130,7 @@ async fn an_event_outlives_purges_a_restart_and_the_log_itself() {
 async fn a_purge_takes_an_entry_once_its_hold_has_ended() {
     let (store, history) = (store(), history());
     let group = start(&store).await;
-    propose(&group, &history[0], "").await;
+    begin(&group, &store).await;
     let made = propose(&group, &history[1], "event").await;
     let later = propose(&group, &history[2], "").await;
     purge(&group, &store, later).await;
