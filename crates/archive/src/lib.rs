@@ -180,7 +180,12 @@ impl Archive {
         let db = self.writer.lock();
         let known = value(&db, "SELECT row FROM blocks WHERE name = ?", [name])?;
         let after = if known == Some(row) { row } else { 0 };
-        rows(&db, "SELECT row, name FROM blocks WHERE row > ? ORDER BY row LIMIT ?", (after, limit))
+        // With a bare limit SQLite compiles the statement anew for each call.
+        rows(
+            &db,
+            "SELECT row, name FROM blocks WHERE row > ? ORDER BY row LIMIT ? + 0",
+            (after, limit),
+        )
     }
 
     /// True if the block is here.

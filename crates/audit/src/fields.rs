@@ -52,7 +52,8 @@ fn long_varint(rest: &mut &[u8]) -> Option<u64> {
 }
 
 /// Takes the first field off a message. `None`: there is none, it is malformed, or it is a group.
-#[inline]
+#[expect(clippy::inline_always, reason = "a call for each field is a third of reading an event")]
+#[inline(always)]
 pub(crate) fn next<'a>(rest: &mut &'a [u8]) -> Option<(u32, Field<'a>)> {
     let key = u32::try_from(varint(rest)?).ok()?;
     let field = match key & 7 {

@@ -124,6 +124,13 @@ pub(crate) fn pack(entry: &mut Vec<u8>, command_bytes: usize, has_phrases: bool,
             Some(from) => (event, from),
             None => (entry.get(..command_bytes).unwrap_or_default(), place),
         };
+        // Most places begin no match.
+        let word = rest.first_chunk::<WORD>();
+        let begins = |bytes: &[u8], at| bytes.get(at..).and_then(<[u8]>::first_chunk) == word;
+        if !begins(source, from) && !begins(phrases, phrase) {
+            at += 1;
+            continue;
+        }
         let (mut length, mut distance) =
             (common(source.get(from..).unwrap_or_default(), rest), here - place);
         let phrased = common(phrases.get(phrase..).unwrap_or_default(), rest);

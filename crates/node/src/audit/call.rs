@@ -280,7 +280,9 @@ pub(crate) fn named_key(parts: &Parts) -> &str {
     // Most clients begin the header this way, and a prefix is cheaper than a search.
     let usual = header.and_then(|text| text.strip_prefix("AWS4-HMAC-SHA256 Credential="));
     let other = || Some(header.or(parts.uri.query())?.split_once("Credential=")?.1);
-    usual.or_else(other).and_then(|rest| rest.split(['/', '%']).next()).unwrap_or_default()
+    let rest = usual.or_else(other).unwrap_or_default();
+    rest.get(..rest.bytes().position(|byte| matches!(byte, b'/' | b'%')).unwrap_or(rest.len()))
+        .unwrap_or_default()
 }
 
 impl Draft {
@@ -466,7 +468,9 @@ impl<'c> Call<'c> {
             draft.is_over = true;
             (core::mem::take(&mut draft.event), draft.payer, draft.is_ordered)
         };
-        if let Ok(id) = with_uuid(event.id(), HeaderValue::from_str) {
+        if let Ok(mut id) = with_uuid(event.id(), HeaderValue::from_str) {
+            // No id comes twice, so it stays out of HTTP/2's table. A few go in, for the header's name.
+            id.set_sensitive(event.id().first().is_some_and(|byte| *byte >= 8));
             answer.insert(&EVENT_ID, id);
         }
         let outcome = if is_durable { Box::pin(make_durable(core, &event)).await } else { Ok(()) };
