@@ -22,7 +22,7 @@ use crate::audit::{
 };
 
 /// Reflection reads a request that has a text beyond the first so many of its method.
-const TEXTS_MAX: usize = 8;
+const PLAIN_TEXTS: usize = 8;
 
 /// A method, and the service that its records name.
 #[derive(Debug)]
@@ -147,9 +147,9 @@ impl Method {
     fn read_texts<'a>(
         &'a self,
         body: &'a [u8],
-    ) -> Option<([(&'a str, &'a str); TEXTS_MAX], usize)> {
+    ) -> Option<([(&'a str, &'a str); PLAIN_TEXTS], usize)> {
         let mut rest = first_message(body).filter(|all| all.len() <= members::PLAIN_BYTES_MAX)?;
-        let mut given = [""; TEXTS_MAX];
+        let mut given = [""; PLAIN_TEXTS];
         while !rest.is_empty() {
             let (number, WireType::LengthDelimited) = decode_key(&mut rest).ok()? else {
                 return None;
@@ -158,7 +158,7 @@ impl Method {
             let length = usize::try_from(decode_varint(&mut rest).ok()?).ok()?;
             *text = str::from_utf8(rest.split_off(..length)?).ok()?;
         }
-        let (mut members, mut count) = ([("", ""); TEXTS_MAX], 0);
+        let (mut members, mut count) = ([("", ""); PLAIN_TEXTS], 0);
         for ((_, name), text) in self.texts.iter().zip(given).filter(|(_, text)| !text.is_empty()) {
             *members.get_mut(count)? = (name, text);
             count += 1;

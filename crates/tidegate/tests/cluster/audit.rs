@@ -140,9 +140,19 @@ async fn voters_record_the_changes_of_a_node_that_never_comes_back() {
     println!("{} records, {recovered} of them from the voters' log", all.len());
 }
 
-/// The voters' log is the only copy. Raft purges it many times, and the voters restart, before they sign.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn such_changes_outlive_purges_of_the_log_and_a_crash() {
+    outlive(Duration::ZERO).await;
+}
+
+/// After half a minute the voters copy the events out of their log.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn such_changes_outlive_their_holds() {
+    outlive(Duration::from_secs(31)).await;
+}
+
+/// The voters' log is the only copy. Raft purges it many times, and the voters are down for a while, before they sign.
+async fn outlive(down: Duration) {
     let mut cluster = Cluster::laid_out().await;
     for node in 1..=3 {
         cluster.configure(node, |settings| {
@@ -165,10 +175,11 @@ async fn such_changes_outlive_purges_of_the_log_and_a_crash() {
     for node in [2, 3] {
         cluster.kill_nine(node);
     }
+    wanted.extend(later.stop().await);
+    tokio::time::sleep(down).await;
     for node in [2, 3] {
         cluster.start(node);
     }
-    wanted.extend(later.stop().await);
     cluster.serves(2).await;
     has_all(&cluster, 2, &wanted, &BTreeSet::new()).await;
     let all = records(&cluster, 2, "CreateUser").await;
