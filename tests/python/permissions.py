@@ -204,6 +204,9 @@ class Matrix:
 
         with concurrent.futures.ThreadPoolExecutor(WORKERS) as pool:
             list(pool.map(call, *zip(*cases.items())))
+        # An alias is one account's alone, and the outsider may have deleted it before he made it.
+        if "iam CreateAccountAlias" in cases:
+            outsider.call("iam DeleteAccountAlias", cases["iam CreateAccountAlias"])
         after = self.state(cases)
         for name, was in before.items():
             if after[name] != was:
