@@ -1,4 +1,4 @@
-//! Who counts as an administrator, while policies come, change and go.
+//! Checks that `is_administrator` follows each change of policies, names and groups.
 
 use super::*;
 
