@@ -73,6 +73,7 @@ mod tests {
     }
 
     /// Entries 7 to 9 were never committed, and a snapshot comes from near or far beyond them.
+    /// The first rows before and behind the held ones are damaged.
     #[tokio::test]
     async fn a_snapshot_leaves_only_held_entries_and_the_log_ends_at_it() {
         for snapshot in [20, 1 << 40] {
@@ -87,6 +88,9 @@ mod tests {
             log.blocking_append((1..10).map(entry)).await.unwrap();
             for (group, indexes) in [(0, 1..=9), (1, 3..=4), (1, 5..=6), (2, 1..=9)] {
                 batch.put(Tree::Local, hold_key(GroupId(group), &indexes), Bytes::new());
+            }
+            for index in [1_u64, 7] {
+                batch.put(Tree::Log, NodeStore::group_key(group, &index.to_be_bytes()), "damaged");
             }
             store.engine().apply(&batch).unwrap();
             log.purge(id(4, snapshot)).await.unwrap();

@@ -111,8 +111,9 @@ impl GroupLog {
         let (start, end) = (self.log_key(from), self.log_key(to));
         let first =
             self.store.engine().scan(Tree::Log, Bound::Included(&start), Bound::Included(&end), 1);
-        let Some((_, first)) = first.map_err(io_error)?.pop() else { return Ok(()) };
-        let first = read_row(&first)?.log_id.index;
+        // The key has the index, so a damaged row stops no purge.
+        let index = |(key, _): (Bytes, Bytes)| key.last_chunk().copied().map(u64::from_be_bytes);
+        let Some(first) = first.map_err(io_error)?.pop().and_then(index) else { return Ok(()) };
         if to.saturating_sub(first) > BLIND_MAX {
             // A snapshot has come from far beyond the log's end, or beyond its held entries.
             return self.remove(first, to, batch);

@@ -113,8 +113,9 @@ impl Backlog {
 
     /// False if a call must be throttled, since its caller or account has written too much. A remedy
     /// gets past the account's bucket: the root user or a quarantine ends such a flood.
-    pub(super) fn admits(&mut self, payer: Payer, is_remedy: bool) -> bool {
+    pub(super) fn admits(&mut self, payer: Payer, who: &Who<'_>, operation: &str) -> bool {
         let Payer { account, principal, time } = payer;
+        let is_remedy = who.kind == "Root" || operation == "Quarantine";
         let admits = principal.is_none_or(|principal| self.principals.has_room(principal, time))
             && (is_remedy || self.accounts.has_room(account, time));
         if !admits {
@@ -212,12 +213,13 @@ mod tests {
     fn a_flood_is_throttled_and_costs_nobody_a_record() {
         let mut backlog = Backlog::new(100_000);
         let mut flood = |account, who, time| {
+            let operation = if who == "guard" { "Quarantine" } else { "GetUser" };
             let event = event(account, who, time);
             let payer = Payer::of(account, &event.identity.who(), time);
             (0..500)
                 .filter(|_| {
                     backlog
-                        .admits(payer, who == "Root")
+                        .admits(payer, &event.identity.who(), operation)
                         .then(|| backlog.push(&event, false))
                         .is_some()
                 })
@@ -228,9 +230,10 @@ mod tests {
             flood(1, "ada", 0),
             flood(1, "bob", 0),
             flood(1, "Root", 0),
+            flood(1, "guard", 0),
             flood(2, "eve", 0),
         ];
-        assert_eq!(admitted.map(|calls| (calls + 5) / 10), [5, 5, 0, 5, 5]);
+        assert_eq!(admitted.map(|calls| (calls + 5) / 10), [5, 5, 0, 5, 5, 5]);
         assert!((20..30).contains(&flood(1, "eve", DAY_MILLIS / 2)));
         assert!(
             flood(3, "ada", 900 * DAY_MILLIS) > 40 && flood(3, "ada", 0) > 40,

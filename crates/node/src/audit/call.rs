@@ -294,8 +294,8 @@ impl Draft {
         self.event.set_who(who);
         self.event.set_number(Number::Account, account);
         self.payer = Payer::of(account, who, self.payer.time);
-        let is_remedy = who.kind == "Root" || self.event.text(Text::Name) == "Quarantine";
-        self.is_over = !core.trail.backlog.lock().admits(self.payer, is_remedy);
+        let operation = self.event.text(Text::Name);
+        self.is_over = !core.trail.backlog.lock().admits(self.payer, who, operation);
         if self.is_over {
             return Err(ServiceError::new(
                 Reason::Overloaded,
