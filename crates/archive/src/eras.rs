@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 
 use rusqlite::Connection;
 
-use crate::{Archive, Result, ids, rows, run, value, write::EPOCH_WEIGHT};
+use crate::{Archive, Format, Result, ids, rows, run, runs, value, write::EPOCH_WEIGHT};
 
-/// Epochs of an era. Each has a bit of a `u64`.
+/// Epochs of an era. Each has a bit of a `u32`.
 const ERA: u64 = if cfg!(test) { 2 } else { 32 };
 /// A summary gives up on a term with more events, a sixteenth of a full era. Its first epochs fill a page.
 const POSTINGS_MAX: usize = if cfg!(test) { 24 } else { 32_768 };
@@ -34,10 +34,17 @@ fn epochs_with(db: &mut Connection, era: u64, terms: &[i64]) -> Result<u64> {
     {
         return Ok(u64::MAX);
     }
+    // A search for an id has no other term.
+    let of_id = if let [term] = terms { runs::epochs_with(&db, era, *term)? } else { 0 };
+    Ok(u64::from(of_id) | epochs_of_postings(&db, era, terms)?)
+}
+
+/// The same by the rows of the terms alone.
+fn epochs_of_postings(db: &Connection, era: u64, terms: &[i64]) -> Result<u64> {
     let mut lists = Vec::new();
     for term in terms {
         let sql = "SELECT postings FROM summaries WHERE era = ? AND term = ?";
-        let Some(list) = value::<Vec<u8>>(&db, sql, (era, term))? else { return Ok(0) };
+        let Some(list) = value::<Vec<u8>>(db, sql, (era, term))? else { return Ok(0) };
         lists.extend((!list.is_empty()).then_some(list));
     }
     let mut lists: Vec<&[Posting]> = lists.iter().map(|list| list.as_chunks().0).collect();
@@ -76,6 +83,7 @@ pub(crate) fn expire(db: &Connection) -> Result<bool> {
         SELECT 1 FROM epochs WHERE is_indexed AND epoch >= era * ?1 AND epoch < (era + 1) * ?1) LIMIT 1";
     let Some(era) = value::<u64>(db, sql, [ERA])? else { return Ok(false) };
     run(db, "DELETE FROM summaries WHERE era = ?", [era])?;
+    run(db, "DELETE FROM runs WHERE era = ?", [era])?;
     run(db, "DELETE FROM eras WHERE era = ?", [era])?;
     Ok(true)
 }
@@ -95,7 +103,7 @@ fn unfinished(db: &Connection) -> Result<Option<(u64, i64)>> {
 }
 
 /// Adds the terms of an era from `from` on, as far as one step goes. Gives the last of them.
-fn step(db: &Connection, era: u64, from: i64) -> Result<i64> {
+fn step(db: &Connection, era: u64, from: i64, has_runs: bool) -> Result<i64> {
     let (epochs, mut upto) = (era * ERA..(era + 1) * ERA, ids::bucket_end(from));
     for epoch in epochs.clone() {
         let sql =
@@ -111,8 +119,11 @@ fn step(db: &Connection, era: u64, from: i64) -> Result<i64> {
     // A node can choose ids that all fall into one bucket.
     upto = bucket.get(STEP_IDS).map_or(upto, |(term, _)| *term);
     let mut lists = BTreeMap::<i64, Vec<Posting>>::new();
-    for (term, posting) in bucket.into_iter().take_while(|(term, _)| *term <= upto) {
-        lists.entry(term).or_default().push(posting);
+    let due = bucket.into_iter().take_while(|(term, _)| *term <= upto);
+    if has_runs {
+        runs::insert(db, era, due.map(|(term, [epoch, ..])| (term, 1 << epoch)))?;
+    } else {
+        due.for_each(|(term, posting)| lists.entry(term).or_default().push(posting));
     }
     for epoch in epochs {
         let sql = "SELECT term, row, places FROM terms WHERE epoch = ? AND term BETWEEN ? AND ?";
@@ -140,7 +151,7 @@ impl Archive {
         let mut db = self.writer.lock();
         let db = db.transaction()?;
         let Some((era, from)) = unfinished(&db)? else { return Ok(false) };
-        let next = step(&db, era, from)?.checked_add(1);
+        let next = step(&db, era, from, self.writes(Format::Runs))?.checked_add(1);
         run(&db, "REPLACE INTO eras VALUES (?, ?)", (era, next))?;
         db.commit()?;
         Ok(true)

@@ -9,3 +9,8 @@ CREATE TABLE IF NOT EXISTS summaries (
 CREATE TABLE IF NOT EXISTS ids (
     epoch INTEGER, bucket INTEGER, row INTEGER, items BLOB, PRIMARY KEY (epoch, bucket, row)
 ) WITHOUT ROWID;
+-- Those ids in a summary, from apply version 9 on. `first` is the least term of a row.
+-- `items` has twelve bytes for each id: its term, and a bit for each epoch of the era.
+CREATE TABLE IF NOT EXISTS runs (
+    era INTEGER, first INTEGER, items BLOB, PRIMARY KEY (era, first)
+) WITHOUT ROWID;

@@ -13,6 +13,7 @@ mod eras;
 mod ids;
 mod notes;
 mod recent;
+mod runs;
 mod search;
 mod signers;
 #[cfg(test)]
@@ -21,7 +22,7 @@ mod write;
 
 use std::{
     path::Path,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::atomic::{AtomicU32, Ordering},
 };
 
 use bytes::Bytes;
@@ -33,10 +34,17 @@ use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Name};
 pub use notes::KnownDigest;
 pub use search::{Cursor, Page};
 
-/// The version of `schema.sql`.
-const FORMAT: u32 = 1;
-/// The same, once ids are in buckets.
-const FORMAT_WITH_BUCKETS: u32 = 2;
+/// The formats of the file. Each makes writes cheaper, and a build that does not know it refuses the file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Format {
+    /// Each id has a row.
+    Rows = 1,
+    /// The ids of large blocks stand in buckets. Builds know it from apply version 8 on.
+    Buckets = 2,
+    /// A summary has those ids in runs. Builds know it from apply version 9 on.
+    Runs = 3,
+}
+
 /// One call of [`Archive::events`] looks at so many blocks.
 const BLOCKS_AT_ONCE: u32 = 4_096;
 
@@ -69,8 +77,8 @@ pub struct Archive {
     /// Searches use it, so that they hold up no write. An archive in memory has none.
     reader: Option<Mutex<Connection>>,
     recent: Mutex<recent::Recent>,
-    /// True once large blocks have their ids in buckets.
-    has_buckets: AtomicBool,
+    /// The number of its [`Format`].
+    format: AtomicU32,
 }
 
 /// All rows of a query.
@@ -124,26 +132,31 @@ impl Archive {
     fn over(db: Connection) -> Result<Self> {
         db.set_prepared_statement_cache_capacity(64);
         let format = value(&db, "PRAGMA user_version", [])?.unwrap_or(0);
-        let has_buckets = (format == FORMAT_WITH_BUCKETS).into();
-        match format {
-            0 => db.execute_batch(include_str!("schema.sql"))?,
-            FORMAT | FORMAT_WITH_BUCKETS => {}
-            other => return Err(ArchiveError::Format(other)),
+        if format > Format::Runs as u32 {
+            return Err(ArchiveError::Format(format));
+        }
+        if format == 0 {
+            db.execute_batch(include_str!("schema.sql"))?;
         }
         db.execute_batch(include_str!("eras.sql"))?;
         // 8 MiB hold the index of the last epochs.
         db.execute_batch("PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = MEMORY")?;
-        Ok(Self { writer: Mutex::new(db), reader: None, recent: Mutex::default(), has_buckets })
+        let format = format.max(Format::Rows as u32).into();
+        Ok(Self { writer: Mutex::new(db), reader: None, recent: Mutex::default(), format })
     }
 
-    /// From now on it keeps the ids of large blocks in buckets, which costs a write less.
-    /// A build before apply version 8 would not find those, and refuses the file.
-    pub fn use_buckets(&self) -> Result<()> {
-        if !self.has_buckets.load(Ordering::Acquire) {
-            self.writer.lock().pragma_update(None, "user_version", FORMAT_WITH_BUCKETS)?;
-            self.has_buckets.store(true, Ordering::Release);
+    /// From now on it writes this format, unless it has a later one.
+    pub fn raise(&self, format: Format) -> Result<()> {
+        let db = self.writer.lock();
+        if !self.writes(format) {
+            db.pragma_update(None, "user_version", format as u32)?;
+            self.format.store(format as u32, Ordering::Release);
         }
         Ok(())
+    }
+
+    fn writes(&self, format: Format) -> bool {
+        self.format.load(Ordering::Acquire) >= format as u32
     }
 
     fn reader(&self) -> MutexGuard<'_, Connection> {

@@ -1,12 +1,10 @@
 //! Adds blocks, and lets old ones go.
 
-use std::sync::atomic::Ordering;
-
 use prost::Message as _;
 use rusqlite::Connection;
 use tidegate_audit::{Kind, Opened};
 
-use crate::{Archive, Fact, Result, block, eras, ids, notes, rows, run, value};
+use crate::{Archive, Fact, Format, Result, block, eras, ids, notes, rows, run, value};
 
 /// The weight of an epoch: its events, and some for each block. Its index then has about a megabyte,
 /// which one write may touch all over.
@@ -86,7 +84,7 @@ impl Archive {
     pub fn append(&self, blocks: &[Opened], facts: &[Fact], now: u64) -> Result<Vec<bool>> {
         let mut db = self.writer.lock();
         let db = db.transaction()?;
-        let has_buckets = self.has_buckets.load(Ordering::Acquire);
+        let has_buckets = self.writes(Format::Buckets);
         let new = blocks
             .iter()
             .map(|opened| insert(&db, opened, now, has_buckets))

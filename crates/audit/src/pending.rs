@@ -150,6 +150,11 @@ impl PendingRows {
 }
 
 impl PendingRow {
+    /// Bytes of a row when it is unpacked; 0: it is damaged.
+    pub fn bytes(row: &[u8]) -> usize {
+        lz4_flex::block::uncompressed_size(row).map_or(0, |(size, _)| size)
+    }
+
     /// The events of a row.
     pub fn unpack(row: &[u8]) -> Result<Vec<Pending>, BadBlock> {
         block::unpack::<Self>(row).map(|row| row.events)
@@ -296,7 +301,8 @@ mod tests {
             assert!(!add(&cut, &command, 300) && !add(&long, &command, 300));
             assert!(!add(&packed, &[], 256) && !add(&Pending::default(), &command, 256));
         }
-        let rows = rows.finish();
+        let (bytes, rows) = (rows.bytes(), rows.finish());
+        assert_eq!(rows.iter().map(|row| PendingRow::bytes(row)).sum::<usize>(), bytes);
         let events: Vec<_> = rows.iter().flat_map(|row| PendingRow::unpack(row).unwrap()).collect();
         assert_eq!((rows.len(), events), (4, vec![plain; 600]));
     }

@@ -73,7 +73,7 @@ mod tests {
     }
 
     /// Entries 7 to 9 were never committed, and a snapshot comes from near or far beyond them.
-    /// The first rows before and behind the held ones are damaged.
+    /// The first rows before and behind the held ones are damaged, and later the last held one.
     #[tokio::test]
     async fn a_snapshot_leaves_only_held_entries_and_the_log_ends_at_it() {
         for snapshot in [20, 1 << 40] {
@@ -96,6 +96,9 @@ mod tests {
             log.purge(id(4, snapshot)).await.unwrap();
             let left = (0..10).filter(|at| held_payload(group, &store, *at).unwrap().is_some());
             assert_eq!(left.collect::<Vec<_>>(), [3, 4, 5, 6]);
+            let mut batch = Batch::default();
+            batch.put(Tree::Log, NodeStore::group_key(group, &6_u64.to_be_bytes()), "damaged");
+            store.engine().apply(&batch).unwrap();
             assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(id(4, snapshot)));
         }
     }

@@ -9,7 +9,6 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
-    entry::RaftEntry,
     storage::{IOFlushed, RaftLogStorage},
 };
 use parking_lot::Mutex;
@@ -41,6 +40,8 @@ pub(crate) struct GroupLog {
     tail: Arc<Mutex<Tail>>,
     /// The index of the last purge, while entries up to it are still held.
     unfinished: Option<u64>,
+    /// The store has no entry below this index. A scan from 0 would walk over all deleted rows.
+    floor: u64,
 }
 
 pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
@@ -49,7 +50,7 @@ pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) ->
 
 impl GroupLog {
     pub(crate) fn new(group: GroupId, store: NodeStore) -> Self {
-        Self { group, store, tail: Arc::default(), unfinished: None }
+        Self { group, store, tail: Arc::default(), unfinished: None, floor: 0 }
     }
 
     fn meta_key(&self, name: &str) -> Bytes {
@@ -99,11 +100,12 @@ impl GroupLog {
     fn remove_unheld(&mut self, upto: u64, batch: &mut Batch) -> io::Result<()> {
         let held = holds::held(self.group, &self.store)?.filter(|held| *held.start() <= upto);
         self.unfinished = held.is_some().then_some(upto);
-        let Some(held) = held else { return self.remove_purged(0, upto, batch) };
-        if let Some(before) = held.start().checked_sub(1) {
-            self.remove_purged(0, before, batch)?;
+        let kept = held.as_ref().map_or(upto.saturating_add(1), |held| *held.start());
+        if kept > self.floor {
+            self.remove_purged(self.floor, kept - 1, batch)?;
+            self.floor = kept;
         }
-        self.remove_purged(held.end().saturating_add(1), upto, batch)
+        held.map_or(Ok(()), |held| self.remove_purged(held.end().saturating_add(1), upto, batch))
     }
 
     /// Removes the entries from `from` to `to`, mostly without reading them.
@@ -112,8 +114,8 @@ impl GroupLog {
         let first =
             self.store.engine().scan(Tree::Log, Bound::Included(&start), Bound::Included(&end), 1);
         // The key has the index, so a damaged row stops no purge.
-        let index = |(key, _): (Bytes, Bytes)| key.last_chunk().copied().map(u64::from_be_bytes);
-        let Some(first) = first.map_err(io_error)?.pop().and_then(index) else { return Ok(()) };
+        let first = first.map_err(io_error)?.pop().and_then(|(key, _)| index_of(&key));
+        let Some(first) = first else { return Ok(()) };
         if to.saturating_sub(first) > BLIND_MAX {
             // A snapshot has come from far beyond the log's end, or beyond its held entries.
             return self.remove(first, to, batch);
@@ -131,6 +133,26 @@ impl GroupLog {
 
 pub(crate) fn read_row(row: &Bytes) -> io::Result<Entry> {
     wire::read_entry(row::open::<EntryW>(row)?).map_err(io_error)
+}
+
+fn index_of(key: &[u8]) -> Option<u64> {
+    key.last_chunk().copied().map(u64::from_be_bytes)
+}
+
+/// The id of the log's last entry, or `known` if none is behind that. Held entries stay behind a purge,
+/// and it does not read those.
+pub(crate) fn last_id(
+    group: GroupId,
+    store: &NodeStore,
+    known: Option<LogId>,
+) -> io::Result<Option<LogId>> {
+    let last = store.engine().last(Tree::Log, &NodeStore::group_key(group, &[]));
+    match last.map_err(io_error)? {
+        Some((key, row)) if index_of(&key) > known.as_ref().map(|id| id.index) => {
+            Ok(Some(read_row(&row)?.log_id))
+        }
+        _ => Ok(known),
+    }
 }
 
 fn ends(range: &impl RangeBounds<u64>) -> (u64, u64) {
@@ -176,12 +198,7 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
         let purged: Option<LogIdW> = self.meta("purged")?;
         let purged = purged.map(wire::read_log_id);
-        let prefix = NodeStore::group_key(self.group, &[]);
-        let last = self.store.engine().last(Tree::Log, &prefix).map_err(io_error)?;
-        let last = last.map(|(_, row)| read_row(&row)).transpose()?.map(|entry| entry.log_id());
-        // Held entries stay behind a purge.
-        let last = last.filter(|last| purged.is_none_or(|purged| last.index > purged.index));
-        let last = last.or(purged);
+        let last = last_id(self.group, &self.store, purged)?;
         Ok(LogState { last_purged_log_id: purged, last_log_id: last })
     }
 

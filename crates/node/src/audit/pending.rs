@@ -35,7 +35,7 @@ const NO_GROUP: GroupId = GroupId(u32::MAX);
 const EVENT_BYTES_MAX: usize = 56 << 10;
 /// Rows that are read at once, and such steps in one turn.
 const STEP: usize = 64;
-/// One turn takes no more holds of a group once it has unpacked so many bytes.
+/// One turn takes no more rows of a queue once it has unpacked so many bytes.
 const TURN_BYTES: usize = 8 << 20;
 /// Most events have arrived after this time, in milliseconds.
 const USUAL_MILLIS: u64 = 2_000;
@@ -342,7 +342,8 @@ impl Settling {
                 break;
             }
             let copies = held.map(|held| open_of(core, &key, &held)).transpose()?;
-            *room = room.saturating_sub(copies.as_ref().map_or(0, PendingRows::bytes));
+            let bytes = copies.as_ref().map_or_else(|| PendingRow::bytes(&row), PendingRows::bytes);
+            *room = room.saturating_sub(bytes);
             if must_end {
                 put(&mut done, time, &key, copies.unwrap_or_default());
                 self.after.remove(&None);

@@ -9,12 +9,12 @@ use std::{
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
-use tidegate_archive::{Archive, ArchiveError, Fact};
+use tidegate_archive::{Archive, ArchiveError, Fact, Format};
 use tidegate_audit::{
     Attribute, Block, Contents, Event, Filter, Glance, Kind, Opened, Unsealed,
     alarms::{NEW_NETWORK, Rule, network},
 };
-use tidegate_model::version::HELD_EVENTS;
+use tidegate_model::version::{HELD_EVENTS, RUNS_OF_IDS};
 use tidegate_policy::AccountId;
 
 use super::{DAY_MILLIS, now, operator, pending, raise, report};
@@ -226,9 +226,11 @@ impl Writer {
                 archive.expire(ago(settings.search_days), ago(settings.keep_days))?;
             archive.append(&[], &[(AGE.to_owned(), self.age.to_be_bytes().to_vec())], 0)?;
         }
-        if core.views.load().directory.version() >= HELD_EVENTS {
-            archive.use_buckets()?;
-        }
+        archive.raise(match core.views.load().directory.version() {
+            RUNS_OF_IDS.. => Format::Runs,
+            HELD_EVENTS => Format::Buckets,
+            _ => Format::Rows,
+        })?;
         let is_low = core.trail.backlog.lock().is_low;
         if (core::mem::take(&mut self.has_summarized) || is_due) && !is_low {
             self.has_summarized = archive.summarize()?;

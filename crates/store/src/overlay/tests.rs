@@ -138,6 +138,20 @@ fn a_log_that_is_purged_in_time_never_reaches_sled() {
 }
 
 #[test]
+fn longer_entries_bring_a_hand_over_sooner_only_if_they_outweigh_the_other_rows() {
+    let batches_until_due = |entry_bytes| {
+        let (mut overlay, mut batch) = (Overlay::default(), Batch::default());
+        batch.put(Tree::Log, vec![1], vec![7; entry_bytes]);
+        batch.put(Tree::Meta, vec![1], vec![7; 1_000 - ROW_OVERHEAD - 2]);
+        let count = (1..999).find(|_| overlay.add(&batch) >= 100_000);
+        overlay.leave(0);
+        assert_eq!(overlay.bytes(), 0);
+        count.unwrap()
+    };
+    assert_eq!([1, 900, 2_000 - ROW_OVERHEAD - 2].map(batches_until_due), [100, 100, 50]);
+}
+
+#[test]
 fn rows_that_reach_the_engine_behind_its_end_come_once() {
     let row = |n: u8| (Bytes::from(vec![n]), Bytes::from(vec![n]));
     let over = (1..=3).map(row).map(|(key, value)| (key, Some(value))).collect();

@@ -127,6 +127,23 @@ async fn an_event_outlives_purges_a_restart_and_the_log_itself() {
 }
 
 #[tokio::test]
+async fn a_damaged_entry_loses_only_its_own_event() {
+    let (store, history) = (store(), history());
+    let group = start(&store).await;
+    begin(&group, &store).await;
+    let mut expected = copies(&store);
+    let damaged = propose(&group, &history[1], "lost").await;
+    let whole = propose(&group, &history[2], "kept").await;
+    group.shutdown().await;
+    let mut batch = Batch::default();
+    batch.put(Tree::Log, NodeStore::group_key(GROUP, &damaged.to_be_bytes()), "damaged");
+    store.engine().apply(&batch).unwrap();
+    pending::forget_group(GROUP, &store).await.unwrap();
+    expected.insert(("kept".into(), format!("{GROUP}:{whole}"), String::new()));
+    assert_eq!(copies(&store), expected);
+}
+
+#[tokio::test]
 async fn a_purge_takes_an_entry_once_its_hold_has_ended() {
     let (store, history) = (store(), history());
     let group = start(&store).await;
