@@ -269,6 +269,7 @@ impl GroupMachine {
                 forgotten.append(store.forget(*origin).map_err(failed)?);
             }
             joining::write(&mut forgotten, group, gossiped);
+            joining::write_voters(&mut forgotten, group, &view.directory);
             store.engine().apply(&forgotten).map_err(failed)?;
             digests.reset(group);
             AnyState::new(group)

@@ -25,7 +25,7 @@ use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
 use tonic::{Request, Status, Streaming};
 
-use crate::{core::Core, dial::PeerIdentity, forks, returning};
+use crate::{core::Core, dial::PeerIdentity, forks, machine::joining, returning};
 
 /// A peer that has sent nothing for this long is taken for unreachable.
 const SILENCE: Duration = Duration::from_secs(3);
@@ -103,8 +103,22 @@ fn votes(core: &Core, peer: NodeId, group: GroupId) -> bool {
     }
 }
 
+/// True if a peer votes in a newer directory than this node has: it was stopped while it made the
+/// directory anew from the log. Such voters alone can bring the rest.
+fn votes_later(core: &Core, peer: NodeId) -> bool {
+    let shown = core.views.load().positions.get(core.origin(GroupId::DIRECTORY));
+    joining::is_later_voter(&core.store, GroupId::DIRECTORY, shown, peer).unwrap_or(false)
+}
+
 fn check_trusted(view: &View, peer: NodeId) -> Result<(), Status> {
     require(!view.directory.is_distrusted(peer.0), "an operator has distrusted this node")
+}
+
+fn check_member(core: &Core, view: &View, peer: NodeId) -> Result<(), Status> {
+    if standing(core, view, peer).member {
+        return Ok(());
+    }
+    Err(Status::permission_denied(format!("{peer} is not a member of this cluster")))
 }
 
 fn check_itself(peer: NodeId, named: u64) -> Result<(), Status> {
@@ -126,8 +140,8 @@ pub(crate) fn admit<T: Row>(core: &Core, request: &Request<T>) -> Result<NodeId,
     let peer = peer.ok_or_else(|| Status::unauthenticated("only nodes come in here"))?;
     let view = core.views.load();
     check_trusted(&view, peer)?;
-    if T::MEMBERS_ONLY && !standing(core, &view, peer).member {
-        return Err(Status::permission_denied(format!("{peer} is not a member of this cluster")));
+    if T::MEMBERS_ONLY {
+        check_member(core, &view, peer)?;
     }
     request.get_ref().check(core, peer)?;
     Ok(peer)
@@ -144,15 +158,19 @@ impl Row for Streaming<GossipRequest> {
 
 /// Each of its messages has the next row.
 impl Row for Streaming<RaftRequest> {
-    fn check(&self, _: &Core, _: NodeId) -> Result<(), Status> {
-        Ok(())
+    const MEMBERS_ONLY: bool = false;
+
+    fn check(&self, core: &Core, peer: NodeId) -> Result<(), Status> {
+        if votes_later(core, peer) { Ok(()) } else { check_member(core, &core.views.load(), peer) }
     }
 }
 
 impl Row for RaftRequest {
     fn check(&self, core: &Core, peer: NodeId) -> Result<(), Status> {
         let (group, generation) = (GroupId(self.group), self.generation);
-        require(votes(core, peer, group), "only voters of a group speak in it")?;
+        let may =
+            votes(core, peer, group) || group == GroupId::DIRECTORY && votes_later(core, peer);
+        require(may, "only voters of a group speak in it")?;
         require(
             core.origin(group) == Origin::Group { group, generation },
             "the group is in another generation here",

@@ -4,10 +4,13 @@
 use core::ops::Bound;
 
 use bytes::Bytes;
-use tidegate_replica::GroupId;
+use tidegate_model::DirectoryState;
+use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 const NAME: &[u8] = b"joining";
+/// The row with the group's voters as they were known before.
+const VOTERS: &[u8] = b"joining-voters";
 
 fn key(group: GroupId) -> Bytes {
     NodeStore::group_key(group, NAME)
@@ -25,10 +28,32 @@ pub(crate) fn write(batch: &mut Batch, group: GroupId, known: u64) {
     batch.put(Tree::Meta, key(group), known.to_be_bytes().to_vec());
 }
 
+/// Writes down the group's voters. After a restart the directory may be from before their time.
+pub(crate) fn write_voters(batch: &mut Batch, group: GroupId, directory: &DirectoryState) {
+    let speakers =
+        directory.placement(group).into_iter().flat_map(|placement| placement.speakers());
+    let voters = speakers.filter(|node| directory.votes(*node, group));
+    let row: Vec<u8> = voters.flat_map(u64::to_be_bytes).collect();
+    batch.put(Tree::Meta, NodeStore::group_key(group, VOTERS), row);
+}
+
+/// True if a node was such a voter, and the view, which has the group up to `shown`, is older than that.
+pub(crate) fn is_later_voter(
+    store: &NodeStore,
+    group: GroupId,
+    shown: u64,
+    node: NodeId,
+) -> Result<bool, StoreError> {
+    let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, VOTERS))?;
+    let is_named = row.is_some_and(|row| row.as_chunks().0.contains(&node.0.to_be_bytes()));
+    Ok(is_named && shown < read(store, group)?)
+}
+
 /// The log has come so far.
 pub(crate) fn delete(store: &NodeStore, group: GroupId) -> Result<(), StoreError> {
     let mut batch = Batch::default();
     batch.delete(Tree::Meta, key(group));
+    batch.delete(Tree::Meta, NodeStore::group_key(group, VOTERS));
     store.engine().apply(&batch)
 }
 

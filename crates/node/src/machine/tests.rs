@@ -3,11 +3,12 @@
 mod holds;
 
 use tidegate_model::{
-    CallerRef, Command,
+    CallerRef, Command, Key,
     command::{CreateUser, InitAccount, caller_kind},
-    record::AccessKey,
+    record::{AccessKey, Placement},
 };
 use tidegate_policy::AccountId;
+use tidegate_replica::NodeId;
 use tidegate_service::View;
 use tidegate_store::{Change, Committer, Engine, MemoryEngine};
 
@@ -153,6 +154,30 @@ fn who_is_stopped_while_it_begins_to_vote_goes_on_with_what_its_log_has_made() {
     // More than the log has applied is in no store, and nothing is made of it.
     let refused = opened(store, 2, &[]).err().unwrap();
     assert_eq!(refused.kind(), io::ErrorKind::InvalidData);
+}
+
+#[test]
+fn voters_that_were_known_before_count_only_while_the_view_is_older() {
+    let (store, mut directory, mut batch) = (store(), DirectoryState::default(), Batch::default());
+    let placement =
+        Placement { group: GROUP.0, voters: vec![6, 9], leaving: vec![2], ..Placement::default() };
+    let record = Record {
+        key: Key::Placement(GROUP.0).encode(),
+        value: Some(placement.encode_to_vec().into()),
+        stamp: Stamp::default(),
+        dot: Dot { origin: origin(GroupId::DIRECTORY), sequence: 59 },
+    };
+    directory.absorb(&record).unwrap();
+    joining::write(&mut batch, GROUP, 59);
+    joining::write_voters(&mut batch, GROUP, &directory);
+    store.engine().apply(&batch).unwrap();
+    let later = |shown| -> Vec<u64> {
+        let is_later = |n: &u64| joining::is_later_voter(&store, GROUP, shown, NodeId(*n)).unwrap();
+        (0..10).filter(is_later).collect()
+    };
+    assert_eq!([later(0), later(58), later(59)], [vec![2, 6, 9], vec![2, 6, 9], vec![]]);
+    joining::delete(&store, GROUP).unwrap();
+    assert!(later(0).is_empty());
 }
 
 #[test]

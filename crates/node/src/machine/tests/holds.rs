@@ -8,7 +8,6 @@ use tidegate_consensus::{
     Group, GroupConfig, RaftMessage, Timings, Transport, TransportError, held_payload, holds_prefix,
 };
 use tidegate_model::version::{HELD_EVENTS, RaiseVersion};
-use tidegate_replica::NodeId;
 
 use super::*;
 use crate::audit::pending;
