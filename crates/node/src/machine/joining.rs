@@ -4,7 +4,7 @@
 use core::ops::Bound;
 
 use bytes::Bytes;
-use tidegate_model::DirectoryState;
+use tidegate_model::{DirectoryState, record::Placement};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
@@ -30,8 +30,7 @@ pub(crate) fn write(batch: &mut Batch, group: GroupId, known: u64) {
 
 /// Writes down the group's voters. After a restart the directory may be from before their time.
 pub(crate) fn write_voters(batch: &mut Batch, group: GroupId, directory: &DirectoryState) {
-    let speakers =
-        directory.placement(group).into_iter().flat_map(|placement| placement.speakers());
+    let speakers = directory.placement(group).into_iter().flat_map(Placement::speakers);
     let voters = speakers.filter(|node| directory.votes(*node, group));
     let row: Vec<u8> = voters.flat_map(u64::to_be_bytes).collect();
     batch.put(Tree::Meta, NodeStore::group_key(group, VOTERS), row);
