@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use rusqlite::Connection;
 
-use crate::{Archive, Format, Result, ids, rows, run, runs, value, write::EPOCH_WEIGHT};
+use crate::{Archive, Format, Result, ids, lists, rows, run, runs, value, write::EPOCH_WEIGHT};
 
 /// Epochs of an era. Each has a bit of a `u32`.
 const ERA: u64 = if cfg!(test) { 2 } else { 32 };
@@ -106,9 +106,12 @@ fn unfinished(db: &Connection) -> Result<Option<(u64, i64)>> {
 fn step(db: &Connection, era: u64, from: i64, has_runs: bool) -> Result<i64> {
     let (epochs, mut upto) = (era * ERA..(era + 1) * ERA, ids::bucket_end(from));
     for epoch in epochs.clone() {
-        let sql =
-            "SELECT term FROM terms WHERE epoch = ? AND term >= ? ORDER BY term LIMIT 1 OFFSET ?";
-        upto = upto.min(value(db, sql, (epoch, from, STEP_ROWS))?.unwrap_or(i64::MAX));
+        for sql in [
+            "SELECT term FROM terms WHERE epoch = ? AND term >= ? ORDER BY term LIMIT 1 OFFSET ?",
+            "SELECT term FROM lists WHERE epoch = ? AND term >= ? ORDER BY term LIMIT 1 OFFSET ?",
+        ] {
+            upto = upto.min(value(db, sql, (epoch, from, STEP_ROWS))?.unwrap_or(i64::MAX));
+        }
     }
     let mut bucket = Vec::new();
     for epoch in epochs.clone() {
@@ -118,24 +121,33 @@ fn step(db: &Connection, era: u64, from: i64, has_runs: bool) -> Result<i64> {
     bucket.sort_unstable();
     // A node can choose ids that all fall into one bucket.
     upto = bucket.get(STEP_IDS).map_or(upto, |(term, _)| *term);
-    let mut lists = BTreeMap::<i64, Vec<Posting>>::new();
+    let mut postings = BTreeMap::<i64, Vec<Posting>>::new();
     let due = bucket.into_iter().take_while(|(term, _)| *term <= upto);
     if has_runs {
         runs::insert(db, era, due.map(|(term, [epoch, ..])| (term, 1 << epoch)))?;
     } else {
-        due.for_each(|(term, posting)| lists.entry(term).or_default().push(posting));
+        due.for_each(|(term, posting)| postings.entry(term).or_default().push(posting));
     }
     for epoch in epochs {
         let sql = "SELECT term, row, places FROM terms WHERE epoch = ? AND term BETWEEN ? AND ?";
         for (term, row, places) in rows::<(i64, u64, Vec<u8>)>(db, sql, (epoch, from, upto))? {
-            let list = lists.entry(term).or_default();
+            let list = postings.entry(term).or_default();
             if list.len() <= POSTINGS_MAX {
                 list.extend(places.into_iter().map(|place| posting(epoch, row, place)));
             }
         }
+        let sql = "SELECT term, first, items FROM lists WHERE epoch = ? AND term BETWEEN ? AND ?";
+        for (term, first, items) in rows::<(i64, u64, Vec<u8>)>(db, sql, (epoch, from, upto))? {
+            let list = postings.entry(term).or_default();
+            for (row, packed) in lists::blocks_of(first, &items) {
+                if list.len() <= POSTINGS_MAX {
+                    list.extend(packed.places().into_iter().map(|at| posting(epoch, row, at)));
+                }
+            }
+        }
     }
     let mut add = db.prepare_cached("INSERT INTO summaries VALUES (?, ?, ?)")?;
-    for (term, mut list) in lists {
+    for (term, mut list) in postings {
         if list.len() > POSTINGS_MAX {
             list.clear();
         }

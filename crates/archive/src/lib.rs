@@ -11,6 +11,7 @@
 
 mod eras;
 mod ids;
+mod lists;
 mod notes;
 mod recent;
 mod runs;
@@ -21,6 +22,7 @@ mod tests;
 mod write;
 
 use std::{
+    collections::BTreeSet,
     path::Path,
     sync::atomic::{AtomicU32, Ordering},
 };
@@ -43,6 +45,8 @@ pub enum Format {
     Buckets = 2,
     /// A summary has those ids in runs. Builds know it from apply version 9 on.
     Runs = 3,
+    /// The other terms of large blocks stand in lists. Builds know it from apply version 10 on.
+    Lists = 4,
 }
 
 /// One call of [`Archive::events`] looks at so many blocks.
@@ -115,6 +119,33 @@ fn block(db: &Connection, row: u64) -> Result<Option<Block>> {
     Ok(Some(block.ok_or(ArchiveError::Damaged(row))?))
 }
 
+/// The next rows behind `after`, each with true if it may have an event of the account from `since` on.
+fn blocks_of_account(
+    db: &mut Connection,
+    (after, upto): (u64, u64),
+    account: u64,
+    since: u64,
+) -> Result<Vec<(u64, bool)>> {
+    let db = db.transaction()?;
+    let [management, data] =
+        ["Management", "Data"].map(|name| Attribute::Category.term(account, name));
+    let sql = "SELECT row, epoch, blocks.newest >= ?7, ?3 = 0 OR NOT is_indexed OR EXISTS (
+            SELECT 1 FROM terms WHERE terms.epoch = blocks.epoch AND term IN (?4, ?5) AND terms.row = blocks.row)
+        FROM blocks CROSS JOIN epochs USING (epoch) WHERE row > ?1 AND row <= ?2 ORDER BY row LIMIT ?6";
+    let blocks: Vec<(u64, u64, bool, bool)> =
+        rows(&db, sql, (after, upto, account, management, data, BLOCKS_AT_ONCE, since))?;
+    let unknown = blocks.iter().filter(|(.., is_new, has_term)| *is_new && !has_term);
+    let (epochs, mut listed): (BTreeSet<_>, _) =
+        (unknown.map(|(_, epoch, ..)| *epoch).collect(), BTreeSet::new());
+    for key in epochs.into_iter().flat_map(|epoch| [(epoch, management), (epoch, data)]) {
+        lists::visit(&db, key, &(after..=upto), |row, _| {
+            listed.insert(row);
+        })?;
+    }
+    let judge = |(row, _, is_new, has_term)| (row, is_new && (has_term || listed.contains(&row)));
+    Ok(blocks.into_iter().map(judge).collect())
+}
+
 impl Archive {
     /// Opens the file, or makes it. Without `fsync` a power cut may lose or damage it.
     pub fn open(file: &Path, fsync: bool) -> Result<Self> {
@@ -132,7 +163,7 @@ impl Archive {
     fn over(db: Connection) -> Result<Self> {
         db.set_prepared_statement_cache_capacity(64);
         let format = value(&db, "PRAGMA user_version", [])?.unwrap_or(0);
-        if format > Format::Runs as u32 {
+        if format > Format::Lists as u32 {
             return Err(ArchiveError::Format(format));
         }
         if format == 0 {
@@ -201,10 +232,17 @@ impl Archive {
         )
     }
 
-    /// True if the block is here.
-    pub fn has(&self, name: &[u8]) -> Result<bool> {
-        Ok(value::<u64>(&self.writer.lock(), "SELECT row FROM blocks WHERE name = ?", [name])?
-            .is_some())
+    /// Those of these names whose blocks are not here.
+    pub fn lacking(&self, names: Vec<Bytes>) -> Result<Vec<Bytes>> {
+        let (mut db, mut lacking) = (self.writer.lock(), Vec::new());
+        // Outside a transaction each name would lock the file anew.
+        let db = db.transaction()?;
+        for name in names {
+            if value::<u64>(&db, "SELECT row FROM blocks WHERE name = ?", [&name[..]])?.is_none() {
+                lacking.push(name);
+            }
+        }
+        Ok(lacking)
     }
 
     /// An encoded block, for a peer.
@@ -232,16 +270,7 @@ impl Archive {
         (account, since): (u64, u64),
         bytes_max: usize,
     ) -> Result<(Vec<Found>, u64)> {
-        let [management, data] =
-            ["Management", "Data"].map(|name| Attribute::Category.term(account, name));
-        let sql = "SELECT row, blocks.newest >= ?7 AND (?3 = 0 OR NOT is_indexed OR EXISTS (
-                SELECT 1 FROM terms WHERE terms.epoch = blocks.epoch AND term IN (?4, ?5) AND terms.row = blocks.row))
-            FROM blocks CROSS JOIN epochs USING (epoch) WHERE row > ?1 AND row <= ?2 ORDER BY row LIMIT ?6";
-        let listed: Vec<(u64, bool)> = rows(
-            &self.reader(),
-            sql,
-            (after, upto, account, management, data, BLOCKS_AT_ONCE, since),
-        )?;
+        let listed = blocks_of_account(&mut self.reader(), (after, upto), account, since)?;
         let (mut events, mut bytes, mut reached) = (Vec::new(), 0, upto);
         for (row, is_wanted) in listed {
             reached = row;

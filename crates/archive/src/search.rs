@@ -9,7 +9,7 @@ use prost::Message as _;
 use rusqlite::Connection;
 use tidegate_audit::{Attribute, BadBlock, Event, Filter, Found};
 
-use crate::{Archive, Result, block, eras::Sieve, ids, rows, value};
+use crate::{Archive, Result, block, eras::Sieve, ids, lists, rows, value};
 
 /// A page ends early after so many blocks.
 const BLOCKS_OF_PAGE: usize = if cfg!(test) { 8 } else { 512 };
@@ -41,16 +41,26 @@ enum Closed {
     Block { row: u64, node: u64, places: Vec<u8> },
 }
 
-/// The events of an epoch that have a term.
+/// The events of an epoch that have a row with this term in `terms`.
 fn scan(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
     let sql = "SELECT row, places FROM terms WHERE epoch = ? AND term = ?";
     Ok(rows(db, sql, (epoch, term))?.into_iter().collect())
 }
 
-/// The same for the term of an id, which may be in a bucket.
+/// All events of an epoch that have a term.
+fn with_term(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
+    let mut found = scan(db, epoch, term)?;
+    lists::visit(db, (epoch, term), &lists::ALL, |row, packed| {
+        found.insert(row, packed.places());
+    })?;
+    Ok(found)
+}
+
+/// The same for the term of an id, which may be in a bucket or may wait for one.
 fn with_id(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
     let mut found = scan(db, epoch, term)?;
-    for (_, row, place) in ids::within(db, epoch, &(term..=term))? {
+    let waiting = lists::waiting_ids(db, epoch, |id| id == term)?;
+    for (_, row, place) in ids::within(db, epoch, &(term..=term))?.into_iter().chain(waiting) {
         found.entry(row).or_default().push(place);
     }
     Ok(found)
@@ -75,11 +85,18 @@ impl Wanted {
 /// Keeps the events that also have this term.
 fn narrow(db: &Connection, epoch: u64, term: i64, found: &mut Places) -> Result<()> {
     let sql = "SELECT places FROM terms WHERE epoch = ? AND term = ? AND row = ?";
-    let mut scanned = (found.len() > PROBES_MAX).then(|| scan(db, epoch, term)).transpose()?;
+    let Some((first, last)) = found.keys().next().zip(found.keys().next_back()) else {
+        return Ok(());
+    };
+    let has_scanned = found.len() > PROBES_MAX;
+    let mut known = if has_scanned { scan(db, epoch, term)? } else { Places::new() };
+    lists::visit(db, (epoch, term), &(*first..=*last), |row, packed| {
+        known.extend(found.contains_key(&row).then(|| (row, packed.places())));
+    })?;
     for (row, places) in &mut *found {
-        let others = match &mut scanned {
-            Some(scanned) => scanned.remove(row),
-            None => value(db, sql, (epoch, term, row))?,
+        let others = match known.remove(row) {
+            None if !has_scanned => value(db, sql, (epoch, term, row))?,
+            others => others,
         };
         let others = others.unwrap_or_default();
         places.retain(|place| others.binary_search(place).is_ok());
@@ -94,7 +111,7 @@ fn matching(db: &Connection, epoch: u64, wanted: &mut Wanted) -> Result<Option<P
     let terms = &mut wanted.terms;
     let Some((first, rest)) = terms.split_first() else { return Ok(None) };
     let mut found =
-        if wanted.is_id { with_id(db, epoch, *first) } else { scan(db, epoch, *first) }?;
+        if wanted.is_id { with_id(db, epoch, *first) } else { with_term(db, epoch, *first) }?;
     let is_common = found.len() > PROBES_MAX;
     for term in rest {
         narrow(db, epoch, *term, &mut found)?;

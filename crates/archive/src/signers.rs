@@ -3,7 +3,7 @@
 use rusqlite::Connection;
 use tidegate_audit::{Event, Kind, id_term};
 
-use crate::{Archive, Result, ids, rows, value};
+use crate::{Archive, Result, ids, lists, rows, value};
 
 /// An event arrives at most so many milliseconds before its own time. If the clocks differ by more,
 /// a voter signs it a second time.
@@ -26,9 +26,12 @@ fn epochs(db: &Connection, from: u64, to: u64) -> Result<Vec<(u64, u64, u64)>> {
 /// The events are sorted, and each bucket is read once.
 fn holding(db: &Connection, epoch: u64, asked: &[Asked]) -> Result<Vec<(u64, usize)>> {
     let mut found = Vec::new();
+    let is_asked = |term| asked.binary_search_by_key(&term, |(term, ..)| *term).is_ok();
+    let waiting = lists::waiting_ids(db, epoch, is_asked)?;
     for bucket in asked.chunk_by(|one, other| ids::bucket_end(one.0) == ids::bucket_end(other.0)) {
         let Some(((first, ..), (last, ..))) = bucket.first().zip(bucket.last()) else { continue };
-        let known = ids::within(db, epoch, &(*first..=*last))?;
+        let mut known = ids::within(db, epoch, &(*first..=*last))?;
+        known.extend(waiting.iter().filter(|(term, ..)| (first..=last).contains(&term)));
         for (term, _, place) in bucket {
             found.extend(known.iter().filter(|id| id.0 == *term).map(|(_, row, _)| (*row, *place)));
             let sql = "SELECT row FROM terms WHERE epoch = ? AND term = ?";

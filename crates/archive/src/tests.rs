@@ -5,6 +5,8 @@ use tidegate_audit::{Filter, Identity, Kind, Opened, id_term, uuid};
 
 use super::*;
 
+mod merging;
+
 fn event(id: u16, time: u64) -> Event {
     Event {
         id: id.to_be_bytes().repeat(8).into(),
@@ -44,6 +46,7 @@ proptest! {
         arrivals in prop::collection::vec((0_u64..60, prop::collection::vec((0_u16..90, 0_u64..4), 1..12)), 1..40),
         limit in 1_usize..20, attributes in 0_usize..3, from in 0_u64..30, cold in 0_u64..90,
         steps in 0_usize..12, buckets_from in 0_usize..20, runs_from in 0_usize..30,
+        lists_from in 0_usize..40,
     ) {
         let (archive, mut expected) = (Archive::in_memory().unwrap(), Vec::new());
         for (at, (start, events)) in arrivals.into_iter().enumerate() {
@@ -52,6 +55,9 @@ proptest! {
             }
             if at == runs_from {
                 archive.raise(Format::Runs).unwrap();
+            }
+            if at == lists_from {
+                archive.raise(Format::Lists).unwrap();
             }
             let events: Vec<_> = events.into_iter().map(|(id, later)| event(id, start + later)).collect();
             expected.extend(events.clone());
@@ -176,12 +182,12 @@ fn a_format_never_goes_back_and_a_later_one_is_refused() {
     let folder = tempfile::tempdir().unwrap();
     let open = || Archive::open(&folder.path().join("trail"), false);
     assert!(!open().unwrap().writes(Format::Buckets));
-    for format in [Format::Runs, Format::Buckets, Format::Rows] {
+    for format in [Format::Lists, Format::Runs, Format::Buckets, Format::Rows] {
         open().unwrap().raise(format).unwrap();
-        assert!(open().unwrap().writes(Format::Runs));
+        assert!(open().unwrap().writes(Format::Lists));
     }
-    open().unwrap().writer.lock().pragma_update(None, "user_version", 4).unwrap();
-    assert!(matches!(open(), Err(ArchiveError::Format(4))));
+    open().unwrap().writer.lock().pragma_update(None, "user_version", 5).unwrap();
+    assert!(matches!(open(), Err(ArchiveError::Format(5))));
 }
 
 #[test]
@@ -226,10 +232,7 @@ fn no_node_hides_anothers_event_under_its_id() {
     let archive = Archive::in_memory().unwrap();
     let signers = |node, kind, event| {
         archive.append(&blocks(node, kind, vec![event]), &[], 9).unwrap();
-        all(&archive, &filter(), 1)
-            .iter()
-            .map(|found| found.node)
-            .collect::<std::collections::BTreeSet<_>>()
+        all(&archive, &filter(), 1).iter().map(|found| found.node).collect::<BTreeSet<_>>()
     };
     assert_eq!(signers(5, Kind::Calls, event(0, 7)), [5].into());
     assert_eq!(signers(2, Kind::Recovered, event(0, 7)), [2].into());

@@ -4,7 +4,7 @@ use prost::Message as _;
 use rusqlite::Connection;
 use tidegate_audit::{Kind, Opened};
 
-use crate::{Archive, Fact, Format, Result, block, eras, ids, notes, rows, run, value};
+use crate::{Archive, Fact, Format, Result, block, eras, ids, lists, notes, rows, run, value};
 
 /// The weight of an epoch: its events, and some for each block. Its index then has about a megabyte,
 /// which one write may touch all over.
@@ -22,12 +22,13 @@ fn epoch(db: &Connection, (oldest, newest): (u64, u64), weight: usize, now: u64)
     let sql = "UPDATE epochs SET oldest = min(oldest, ?1), newest = max(newest, ?2), weight = weight + ?3
         WHERE epoch = (SELECT max(epoch) FROM epochs) AND is_indexed AND weight < ?5 AND abs(?4 - began) < ?6";
     if run(db, sql, (oldest, newest, weight, now, EPOCH_WEIGHT, EPOCH_MILLIS))? == 0 {
+        lists::merge(db)?;
         run(db, "INSERT INTO epochs VALUES (NULL, ?, ?, ?, ?, 1)", (now, oldest, newest, weight))?;
     }
     Ok(value(db, "SELECT max(epoch) FROM epochs", [])?.unwrap_or_default())
 }
 
-fn insert(db: &Connection, opened: &Opened, now: u64, has_buckets: bool) -> Result<bool> {
+fn insert(archive: &Archive, db: &Connection, opened: &Opened, now: u64) -> Result<bool> {
     let Opened { block, name, index, .. } = opened;
     if value::<u64>(db, "SELECT row FROM blocks WHERE name = ?", [name])?.is_some() {
         return Ok(false);
@@ -42,7 +43,10 @@ fn insert(db: &Connection, opened: &Opened, now: u64, has_buckets: bool) -> Resu
     let row = db.last_insert_rowid();
     run(db, "INSERT INTO bodies VALUES (?, ?)", (row, block.encode_to_vec()))?;
     let mut add = db.prepare_cached("INSERT INTO terms VALUES (?, ?, ?, ?)")?;
-    if has_buckets && block.kind() == Kind::Calls && index.ids.len() >= ids::EVENTS_MIN {
+    let is_large = block.kind() == Kind::Calls && index.ids.len() >= ids::EVENTS_MIN;
+    if is_large && archive.writes(Format::Lists) && lists::may_wait(index) {
+        lists::wait(db, epoch, row, index)?;
+    } else if is_large && archive.writes(Format::Buckets) {
         ids::insert(db, epoch, row, &index.ids)?;
         for (term, places) in index.others() {
             add.execute((epoch, term, row, places))?;
@@ -84,11 +88,8 @@ impl Archive {
     pub fn append(&self, blocks: &[Opened], facts: &[Fact], now: u64) -> Result<Vec<bool>> {
         let mut db = self.writer.lock();
         let db = db.transaction()?;
-        let has_buckets = self.writes(Format::Buckets);
-        let new = blocks
-            .iter()
-            .map(|opened| insert(&db, opened, now, has_buckets))
-            .collect::<Result<_>>()?;
+        let new =
+            blocks.iter().map(|opened| insert(self, &db, opened, now)).collect::<Result<_>>()?;
         for (name, value) in facts {
             run(&db, "REPLACE INTO facts VALUES (?, ?)", (name, value))?;
         }
@@ -111,8 +112,9 @@ impl Archive {
         let over: Option<u64> =
             value(&db, sql, (EPOCH_MILLIS, keep_from, self.reader.is_none(), EPOCHS_IN_MEMORY))?;
         for epoch in cold.into_iter().chain(over) {
-            run(&db, "DELETE FROM terms WHERE epoch = ?", [epoch])?;
-            run(&db, "DELETE FROM ids WHERE epoch = ?", [epoch])?;
+            for table in ["terms", "ids", "waiting", "lists"] {
+                run(&db, &format!("DELETE FROM {table} WHERE epoch = ?"), [epoch])?;
+            }
             run(&db, "UPDATE epochs SET is_indexed = 0 WHERE epoch = ?", [epoch])?;
         }
         let had_summary = eras::expire(&db)?;

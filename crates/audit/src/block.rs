@@ -180,9 +180,10 @@ impl Block {
     /// As many blocks like this one as the events need, numbered on from `first`.
     pub fn sealing(mut self, events: &Unsealed) -> Vec<Opened> {
         let mut contents = Vec::new();
-        let seal = |Part { events, index, .. }: &Part| {
+        let seal = |Part { events, bytes, index }: &Part| {
             // As `Contents` encodes them. Nobody reads them from the opened block again.
             contents.clear();
+            contents.reserve(bytes + 4 * events.len());
             for event in events {
                 put_bytes(&mut contents, 1, event);
             }

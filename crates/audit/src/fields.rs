@@ -40,6 +40,8 @@ fn varint(rest: &mut &[u8]) -> Option<u64> {
     let (number, tail) = match **rest {
         [low @ ..0x80, ref tail @ ..] => (low.into(), tail),
         [low, high @ ..0x80, ref tail @ ..] => (u64::from(low & 0x7f) | u64::from(high) << 7, tail),
+        // The library would allocate an error, and a door often asks for a field that is not set.
+        [] => return None,
         _ => return long_varint(rest),
     };
     *rest = tail;

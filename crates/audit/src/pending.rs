@@ -14,6 +14,8 @@ use crate::{
 const ROW_BYTES: usize = 48 << 10;
 /// Bytes of a row from one step of a busy group.
 const USUAL_ROW_BYTES: usize = 16 << 10;
+/// Entries of such a step.
+const USUAL_ENTRIES: usize = 64;
 
 crate::messages! {
     /// An event that must not be lost.
@@ -184,6 +186,11 @@ impl Held {
 
     /// Adds an entry with its label.
     pub fn add(&mut self, index: u64, (node, id_term): (u64, i64)) {
+        if self.indexes.is_empty() {
+            self.indexes.reserve(USUAL_ENTRIES);
+            self.nodes.reserve(USUAL_ENTRIES);
+            self.id_terms.reserve(USUAL_ENTRIES);
+        }
         self.indexes.push(index);
         self.nodes.push(node);
         self.id_terms.push(id_term);

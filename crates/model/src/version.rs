@@ -14,6 +14,7 @@
 //! | 7 | audit events in the log are shorter ([`PHRASED_EVENTS`]) |
 //! | 8 | voters leave audit events in the log until the trail has them, and the trail keeps ids in buckets ([`HELD_EVENTS`]) |
 //! | 9 | the summaries of the trail keep ids in runs ([`RUNS_OF_IDS`]) |
+//! | 10 | the trail keeps the terms of large blocks in lists ([`LISTS_OF_TERMS`]) |
 //!
 //! What a build does not know of a record it carries along ([`carry`]). New fields stand last in their message: so two builds write the
 //! same bytes, the one that knows a field and the one that carries it.
@@ -25,7 +26,7 @@ use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use crate::{Key, federation, record, region, resource};
 
 /// The version that this build applies at most.
-pub const APPLY_VERSION: u32 = 9;
+pub const APPLY_VERSION: u32 = 10;
 
 /// From this version on users carry who made them.
 pub const CREATED_BY: u32 = 2;
@@ -67,6 +68,8 @@ pub const PHRASED_EVENTS: u32 = 7;
 pub const HELD_EVENTS: u32 = 8;
 /// From this version on a node's summaries of the trail keep ids in runs. An older build would not find those events by their ids.
 pub const RUNS_OF_IDS: u32 = 9;
+/// From this version on a node's trail keeps the terms of large blocks in lists. An older build would not find their events.
+pub const LISTS_OF_TERMS: u32 = 10;
 /// From this version on people can sign in.
 pub const SIGN_IN: u32 = 6;
 /// From this version on the operator can allow more users and groups than AWS does.

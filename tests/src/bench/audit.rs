@@ -94,7 +94,7 @@ fn fill(file: &Path, records: u64, block: u64) -> Result<(), Failure> {
     let start =
         u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())? - SPAN_MILLIS;
     let (archive, mut blocks) = (Archive::open(file, false)?, Vec::new());
-    archive.raise(Format::Runs)?;
+    archive.raise(Format::Lists)?;
     let time = |number| start + number * (SPAN_MILLIS / records);
     for first in (0..records).step_by(block.try_into()?) {
         let events = (first..first + block).map(|number| event(number, time(number))).collect();

@@ -469,9 +469,9 @@ impl<'c> Call<'c> {
             (core::mem::take(&mut draft.event), draft.payer, draft.is_ordered)
         };
         if let Ok(mut id) = with_uuid(event.id(), HeaderValue::from_str) {
-            // No id comes twice, so it stays out of HTTP/2's table. One in 512 goes in, for the header's name.
+            // No id comes twice, so it stays out of HTTP/2's table. One in 2,048 goes in, for the header's name.
             // Each answer is compared with all that are in there.
-            id.set_sensitive(!matches!(event.id(), [0, ..0x80, ..]));
+            id.set_sensitive(!matches!(event.id(), [0, ..0x20, ..]));
             answer.insert(&EVENT_ID, id);
         }
         let outcome = if is_durable { Box::pin(make_durable(core, &event)).await } else { Ok(()) };

@@ -161,13 +161,7 @@ async fn ask(
 async fn fetch(core: &Arc<Core>, peer: NodeId, mut wanted: Vec<Bytes>) -> Result<(), ServiceError> {
     while !wanted.is_empty() {
         // Another peer may have given some meanwhile.
-        let lacking = core.trail.with(|archive| {
-            wanted
-                .into_iter()
-                .filter_map(|name| archive.has(&name).map(|has| (!has).then_some(name)).transpose())
-                .collect()
-        });
-        wanted = lacking.await?;
+        wanted = core.trail.with(|archive| archive.lacking(wanted)).await?;
         if wanted.is_empty() {
             break;
         }

@@ -14,7 +14,7 @@ use tidegate_audit::{
     Attribute, Block, Contents, Event, Filter, Glance, Kind, Opened, Unsealed,
     alarms::{NEW_NETWORK, Rule, network},
 };
-use tidegate_model::version::{HELD_EVENTS, RUNS_OF_IDS};
+use tidegate_model::version::{HELD_EVENTS, LISTS_OF_TERMS, RUNS_OF_IDS};
 use tidegate_policy::AccountId;
 
 use super::{DAY_MILLIS, now, operator, pending, raise, report};
@@ -227,7 +227,8 @@ impl Writer {
             archive.append(&[], &[(AGE.to_owned(), self.age.to_be_bytes().to_vec())], 0)?;
         }
         archive.raise(match core.views.load().directory.version() {
-            RUNS_OF_IDS.. => Format::Runs,
+            LISTS_OF_TERMS.. => Format::Lists,
+            RUNS_OF_IDS => Format::Runs,
             HELD_EVENTS => Format::Buckets,
             _ => Format::Rows,
         })?;

@@ -1,0 +1,137 @@
+//! Blocks whose index waits, and the lists that it is merged into.
+
+use super::*;
+
+fn count(archive: &Archive, from: &str) -> u64 {
+    value(&archive.reader(), &format!("SELECT count(*) FROM {from}"), []).unwrap().unwrap()
+}
+
+fn with_lists() -> Archive {
+    let archive = Archive::in_memory().unwrap();
+    archive.raise(Format::Lists).unwrap();
+    archive
+}
+
+/// Events of account 1, with ids from twice `first` on.
+fn calls(first: u16, count: u16, time: u64) -> Vec<Opened> {
+    blocks(1, Kind::Calls, (first..first + count).map(|n| event(2 * n, time)).collect())
+}
+
+/// The answers of an archive to every kind of question about these events.
+fn answers(archive: &Archive, events: &[Event]) -> impl PartialEq + core::fmt::Debug + use<> {
+    let mut found = Vec::new();
+    for event in events.iter().step_by(1 + events.len() / 4) {
+        let named = [
+            (Attribute::ReadOnly, "false".to_owned()),
+            (Attribute::Username, event.identity.name.clone()),
+            (Attribute::EventName, event.name.clone()),
+            (Attribute::EventId, uuid(&event.id)),
+        ];
+        for part in [1..2, 0..3, 3..4] {
+            let attributes = named[part].to_vec();
+            found.push(all(
+                archive,
+                &Filter { account: event.account, attributes, ..filter() },
+                99,
+            ));
+        }
+    }
+    let end = archive.end().unwrap();
+    for (account, after, upto) in [(1, 0, end), (2, end / 3, end / 2), (3, 0, end)] {
+        found.push(archive.events(after, upto, (account, 2), usize::MAX).unwrap().0);
+    }
+    let mut signers = archive.signers(events.iter()).unwrap();
+    signers.iter_mut().for_each(|of_event| of_event.sort_by_key(|(node, _)| *node));
+    (found, signers)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(24))]
+    #[test]
+    fn lists_answer_as_rows_do(
+        arrivals in prop::collection::vec(
+            (1_u64..4, 0_u16..400, prop_oneof![8 => 1_u16..14, 1 => 60_u16..257], 1_u16..3, 0_usize..30),
+            1..24,
+        ),
+    ) {
+        let (listed, plain, mut all) = (with_lists(), Archive::in_memory().unwrap(), Vec::new());
+        for (time, (node, first, length, step, steps)) in (0..).zip(arrivals) {
+            let events: Vec<_> = (0..length).map(|n| event(first + n * step, time)).collect();
+            all.extend(events.clone());
+            for archive in [&listed, &plain] {
+                archive.append(&blocks(node, Kind::Calls, events.clone()), &[], 9).unwrap();
+            }
+            for _ in 0..steps {
+                listed.summarize().unwrap();
+            }
+        }
+        prop_assert_eq!(answers(&listed, &all), answers(&plain, &all));
+    }
+}
+
+#[test]
+fn an_index_waits_over_a_restart_and_is_merged_when_its_epoch_ends() {
+    let folder = tempfile::tempdir().unwrap();
+    let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
+    open().raise(Format::Lists).unwrap();
+    let attributes = vec![(Attribute::ReadOnly, "false".to_owned())];
+    let changes = Filter { attributes, ..filter() };
+    // Four of these blocks fill an epoch.
+    for (block, waiting) in (0..).zip([1, 2, 3, 4, 1]) {
+        open().append(&calls(15 * block, 15, 7), &[], 9).unwrap();
+        assert_eq!(["waiting", "terms"].map(|table| count(&open(), table)), [waiting, 0]);
+        assert_eq!(count(&open(), "lists") > 0, block == 4);
+        assert_eq!(all(&open(), &changes, 99).len(), 15 * usize::from(block + 1));
+    }
+    let term = Attribute::Username.term(1, "user0");
+    assert_eq!(count(&open(), &format!("lists WHERE term = {term}")), 2, "two blocks in each");
+}
+
+#[test]
+fn a_sink_reads_no_block_of_another_account() {
+    let archive = with_lists();
+    for block in 0..3 {
+        archive.append(&calls(40 * block, 40, 7), &[], 9).unwrap();
+    }
+    let wanted = |account| blocks_of_account(&mut archive.reader(), (0, 9), account, 0).unwrap();
+    assert_eq!(count(&archive, "waiting"), 1);
+    assert_eq!(wanted(1), [(1, true), (2, true), (3, true)]);
+    assert_eq!(wanted(2), [(1, false), (2, false), (3, false)]);
+}
+
+#[test]
+fn waiting_rows_and_lists_expire_with_their_epochs() {
+    let archive = with_lists();
+    archive.append(&calls(0, 64, 1), &[], 9).unwrap();
+    archive.append(&calls(64, 8, 2), &[], 9).unwrap();
+    for (from, left) in [(1, [true, true]), (2, [false, true]), (3, [false, false])] {
+        while archive.expire(from, 0).unwrap() {}
+        assert_eq!(["lists", "waiting"].map(|table| count(&archive, table) > 0), left);
+        assert_eq!(archive.events(0, 9, (1, 0), usize::MAX).unwrap().0.len(), 72);
+    }
+}
+
+#[test]
+fn a_block_with_many_terms_does_not_wait() {
+    let archive = with_lists();
+    let wide = |id: u16| {
+        let resources = (0..8).map(|n| format!("arn:aws:iam::1:role/{id}-{n}")).collect();
+        Event { resources, ..event(2 * id, 7) }
+    };
+    archive.append(&blocks(1, Kind::Calls, (0..8).map(wide).collect()), &[], 9).unwrap();
+    assert_eq!(count(&archive, "waiting"), 0);
+    let attributes = vec![(Attribute::ResourceName, "3-3".to_owned())];
+    assert_eq!(all(&archive, &Filter { attributes, ..filter() }, 9).len(), 1);
+}
+
+#[test]
+fn a_damaged_waiting_row_stops_no_write() {
+    let twice = [&[7; 8][..], &[9], &[0; 9]].concat().repeat(2);
+    for damage in [vec![], vec![0xff; 300], twice] {
+        let archive = with_lists();
+        archive.append(&calls(0, 64, 7), &[], 9).unwrap();
+        run(&archive.writer.lock(), "UPDATE waiting SET ids = ?1, terms = ?1", [damage]).unwrap();
+        archive.append(&calls(64, 64, 7), &[], 9).unwrap();
+        assert_eq!(all(&archive, &filter(), 99).len(), 128);
+    }
+}
