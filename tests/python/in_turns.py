@@ -17,12 +17,13 @@ import time
 
 TURN_SECONDS = 0.1
 # The words for `bench`, and the seconds of a round. Stores need a while to come to their usual work.
-# The longest round should pass 524,288 writes: the trail then summarizes its index.
+# Rounds of a minute scatter by three points.
+# A busy round should pass 524,288 writes: the trail then summarizes its index.
 RUNS = {
     "writes of the root user: 1 client": ("writes --alone --clients 1", 20),
-    "writes of the root user: 64 clients": ("writes --alone --clients 64", 60),
+    "writes of the root user: 64 clients": ("writes --alone --clients 64", 240),
     "writes of the root user: 256 clients": ("writes --alone --clients 256", 240),
-    "writes of an IAM user: 64 clients": ("writes --alone --user --clients 64", 60),
+    "writes of an IAM user: 64 clients": ("writes --alone --user --clients 64", 240),
     "decisions: unary": ("grpc --only unary", 10),
     "decisions: batches": ("grpc --only batch", 10),
     "decisions: streams": ("grpc --only stream", 10),

@@ -26,6 +26,8 @@ pub type Failure = Box<dyn Error + Send + Sync>;
 const ASK_EVERY: Duration = Duration::from_millis(20);
 /// Questions until it is given up: two minutes.
 const ASKS_MAX: u32 = 6_000;
+/// Bytes of a node's log that an error shows.
+const LOG_BYTES: usize = 2_000;
 
 #[derive(Clone, Debug, Deserialize)]
 struct Endpoint {
@@ -197,7 +199,10 @@ impl Cluster {
             }
             tokio::time::sleep(ASK_EVERY).await;
         }
-        Err(format!("n{node} does not serve; its log stands in {}", self.folder.display()).into())
+        // A temporary folder goes with this error, and takes the log along.
+        let log = fs::read_to_string(self.folder.join(format!("n{node}.log"))).unwrap_or_default();
+        let end = log.get(log.floor_char_boundary(log.len().saturating_sub(LOG_BYTES))..);
+        Err(format!("n{node} does not serve; its log ends in:\n{}", end.unwrap_or_default()).into())
     }
 }
 

@@ -16,7 +16,7 @@ CREATE TABLE IF NOT EXISTS runs (
 ) WITHOUT ROWID;
 -- The index of the last epoch's large blocks, from apply version 10 on. `ids` has the term of each event's id.
 -- `terms` has an item for each other term: its eight bytes, a length, and so many bytes of places. 32 are a bitmap.
-CREATE TABLE IF NOT EXISTS waiting (row INTEGER PRIMARY KEY, epoch INTEGER, ids BLOB, terms BLOB);
+CREATE TABLE IF NOT EXISTS waiting (row INTEGER PRIMARY KEY, checksum INTEGER, ids BLOB, terms BLOB);
 -- Those terms once their epoch is over. An item begins with two bytes: its block's row, less `first`.
 CREATE TABLE IF NOT EXISTS lists (
     epoch INTEGER, term INTEGER, first INTEGER, items BLOB, PRIMARY KEY (epoch, term, first)

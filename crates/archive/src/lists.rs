@@ -7,10 +7,10 @@
 
 use core::ops::RangeInclusive;
 
-use rusqlite::Connection;
+use rusqlite::{Connection, Row};
 use tidegate_audit::Index;
 
-use crate::{Result, ids, rows, run, value};
+use crate::{ArchiveError, Result, block, ids, rows, run, value};
 
 /// A block waits if it has at most so many terms for each event. That bounds the work of a merge.
 const TERMS_OF_EVENT: usize = 8;
@@ -85,36 +85,76 @@ pub(crate) fn may_wait(index: &Index) -> bool {
     index.others().count() <= TERMS_OF_EVENT * index.ids.len()
 }
 
-/// Stores the whole index of a block in one row.
-pub(crate) fn wait(db: &Connection, epoch: u64, row: i64, index: &Index) -> Result<()> {
+/// The index of a waiting block: its row, its ids and its other terms.
+type Waiting = (u64, Vec<u8>, Vec<u8>);
+
+fn encoded(row: u64, index: &Index) -> Waiting {
     let ids: Vec<_> = index.ids.iter().map(|id| id.to_le_bytes()).collect();
     let mut terms = Vec::new();
     for (term, places) in index.others() {
         let bitmap = (places.len() >= BITMAP_BYTES).then(|| bitmap(places));
         Packed(bitmap.as_ref().map_or(places, |bits| bits)).put(&term.to_le_bytes(), &mut terms);
     }
-    let sql = "INSERT INTO waiting VALUES (?, ?, ?, ?)";
-    run(db, sql, (row, epoch, ids.as_flattened(), terms)).map(drop)
+    (row, ids.into_flattened(), terms)
 }
 
-/// The epoch of the blocks that wait.
-fn waiting_epoch(db: &Connection) -> Result<Option<u64>> {
-    value(db, "SELECT epoch FROM waiting LIMIT 1", [])
+fn checksum((row, ids, terms): &Waiting) -> u32 {
+    let mut sum = crc32fast::Hasher::new();
+    for part in [&row.to_le_bytes()[..], &(ids.len() as u64).to_le_bytes(), ids, terms] {
+        sum.update(part);
+    }
+    sum.finalize()
+}
+
+/// Stores the whole index of a block in one row.
+pub(crate) fn wait(db: &Connection, row: i64, index: &Index) -> Result<()> {
+    let waiting = encoded(row.cast_unsigned(), index);
+    let sql = "INSERT INTO waiting VALUES (?, ?, ?, ?)";
+    run(db, sql, (row, checksum(&waiting), &waiting.1, &waiting.2)).map(drop)
+}
+
+/// The indexes of an epoch's waiting blocks within these rows. A damaged one is made anew from its block.
+fn waiting(db: &Connection, epoch: u64, within: &RangeInclusive<u64>) -> Result<Vec<Waiting>> {
+    if last_epoch(db)? != Some(epoch) {
+        return Ok(Vec::new());
+    }
+    let read = |found: &Row<'_>| {
+        let whole = || {
+            let waiting = (found.get(0).ok()?, found.get(2).ok()?, found.get(3).ok()?);
+            (found.get(1) == Ok(checksum(&waiting))).then_some(waiting)
+        };
+        Ok((found.get(0)?, whole()))
+    };
+    let sql = "SELECT row, checksum, ids, terms FROM waiting WHERE row BETWEEN ? AND ?";
+    let (mut statement, mut all) = (db.prepare_cached(sql)?, Vec::new());
+    for found in statement.query_map((within.start(), within.end()), read)? {
+        all.extend(match found? {
+            (_, Some(whole)) => Some(whole),
+            (row, None) => match block(db, row) {
+                // A block that is damaged too must not stop all writes.
+                Err(ArchiveError::Damaged(_)) => None,
+                block => block?.and_then(|block| Some(encoded(row, &block.open().ok()?.index))),
+            },
+        });
+    }
+    Ok(all)
+}
+
+/// The only epoch whose blocks may wait.
+pub(crate) fn last_epoch(db: &Connection) -> Result<Option<u64>> {
+    value(db, "SELECT epoch FROM epochs ORDER BY epoch DESC LIMIT 1", [])
 }
 
 /// Moves the terms of all waiting blocks into lists, and their ids into buckets.
 pub(crate) fn merge(db: &Connection) -> Result<()> {
-    let Some(epoch) = waiting_epoch(db)? else { return Ok(()) };
-    let waiting: Vec<(i64, Vec<u8>, Vec<u8>)> =
-        rows(db, "SELECT row, ids, terms FROM waiting", [])?;
+    let Some(epoch) = last_epoch(db)? else { return Ok(()) };
+    let waiting = waiting(db, epoch, &ALL)?;
     let mut all = Vec::new();
     for (row, ids, terms) in &waiting {
-        ids::insert(db, epoch, *row, &ids_of(ids).collect::<Vec<_>>())?;
+        ids::insert(db, epoch, row.cast_signed(), &ids_of(ids).collect::<Vec<_>>())?;
         all.extend(terms_of(terms).map(|(term, places)| (term, *row, places)));
     }
     all.sort_unstable();
-    // A damaged row may have a term twice, and must not stop all writes.
-    all.dedup_by_key(|(term, row, _)| (*term, *row));
     let mut add = db.prepare_cached("INSERT INTO lists VALUES (?, ?, ?, ?)")?;
     let (mut all, mut list) = (all.into_iter().peekable(), Vec::new());
     while let Some((term, first, _)) = all.peek().copied() {
@@ -145,13 +185,10 @@ pub(crate) fn visit(
         let blocks = blocks_of(first, &list).filter(|(row, _)| within.contains(row));
         blocks.for_each(|(row, places)| found(row, places));
     }
-    if waiting_epoch(db)? == Some(epoch) {
-        let sql = "SELECT row, terms FROM waiting WHERE row BETWEEN ? AND ?";
-        for (row, terms) in rows::<(u64, Vec<u8>)>(db, sql, (within.start(), within.end()))? {
-            let next = terms_of(&terms).find(|(known, _)| *known >= term);
-            if let Some((_, places)) = next.filter(|(known, _)| *known == term) {
-                found(row, places);
-            }
+    for (row, _, terms) in waiting(db, epoch, within)? {
+        let next = terms_of(&terms).find(|(known, _)| *known >= term);
+        if let Some((_, places)) = next.filter(|(known, _)| *known == term) {
+            found(row, places);
         }
     }
     Ok(())
@@ -164,11 +201,9 @@ pub(crate) fn waiting_ids(
     is_wanted: impl Fn(i64) -> bool,
 ) -> Result<Vec<(i64, u64, u8)>> {
     let mut found = Vec::new();
-    if waiting_epoch(db)? == Some(epoch) {
-        for (row, ids) in rows::<(u64, Vec<u8>)>(db, "SELECT row, ids FROM waiting", [])? {
-            let all = ids_of(&ids).zip(0..=u8::MAX).map(|(term, place)| (term, row, place));
-            found.extend(all.filter(|(term, ..)| is_wanted(*term)));
-        }
+    for (row, ids, _) in waiting(db, epoch, &ALL)? {
+        let all = ids_of(&ids).zip(0..=u8::MAX).map(|(term, place)| (term, row, place));
+        found.extend(all.filter(|(term, ..)| is_wanted(*term)));
     }
     Ok(found)
 }

@@ -45,7 +45,7 @@ fn insert(archive: &Archive, db: &Connection, opened: &Opened, now: u64) -> Resu
     let mut add = db.prepare_cached("INSERT INTO terms VALUES (?, ?, ?, ?)")?;
     let is_large = block.kind() == Kind::Calls && index.ids.len() >= ids::EVENTS_MIN;
     if is_large && archive.writes(Format::Lists) && lists::may_wait(index) {
-        lists::wait(db, epoch, row, index)?;
+        lists::wait(db, row, index)?;
     } else if is_large && archive.writes(Format::Buckets) {
         ids::insert(db, epoch, row, &index.ids)?;
         for (term, places) in index.others() {
@@ -112,8 +112,11 @@ impl Archive {
         let over: Option<u64> =
             value(&db, sql, (EPOCH_MILLIS, keep_from, self.reader.is_none(), EPOCHS_IN_MEMORY))?;
         for epoch in cold.into_iter().chain(over) {
-            for table in ["terms", "ids", "waiting", "lists"] {
+            for table in ["terms", "ids", "lists"] {
                 run(&db, &format!("DELETE FROM {table} WHERE epoch = ?"), [epoch])?;
+            }
+            if lists::last_epoch(&db)? == Some(epoch) {
+                run(&db, "DELETE FROM waiting", [])?;
             }
             run(&db, "UPDATE epochs SET is_indexed = 0 WHERE epoch = ?", [epoch])?;
         }

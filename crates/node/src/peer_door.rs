@@ -106,7 +106,9 @@ fn votes(core: &Core, peer: NodeId, group: GroupId) -> bool {
 /// True if a peer votes in a newer directory than this node has: it was stopped while it made the
 /// directory anew from the log. Such voters alone can bring the rest.
 fn votes_later(core: &Core, peer: NodeId) -> bool {
-    let shown = core.views.load().positions.get(core.origin(GroupId::DIRECTORY));
+    let origin = core.origin(GroupId::DIRECTORY);
+    let Origin::Group { generation, .. } = origin else { return false };
+    let shown = (generation, core.views.load().positions.get(origin));
     joining::is_later_voter(&core.store, GroupId::DIRECTORY, shown, peer).unwrap_or(false)
 }
 

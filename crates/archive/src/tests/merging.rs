@@ -41,7 +41,9 @@ fn answers(archive: &Archive, events: &[Event]) -> impl PartialEq + core::fmt::D
         found.push(archive.events(after, upto, (account, 2), usize::MAX).unwrap().0);
     }
     let mut signers = archive.signers(events.iter()).unwrap();
-    signers.iter_mut().for_each(|of_event| of_event.sort_by_key(|(node, _)| *node));
+    for of_event in &mut signers {
+        of_event.sort_by_key(|(node, _)| *node);
+    }
     (found, signers)
 }
 
@@ -125,13 +127,32 @@ fn a_block_with_many_terms_does_not_wait() {
 }
 
 #[test]
-fn a_damaged_waiting_row_stops_no_write() {
-    let twice = [&[7; 8][..], &[9], &[0; 9]].concat().repeat(2);
-    for damage in [vec![], vec![0xff; 300], twice] {
-        let archive = with_lists();
-        archive.append(&calls(0, 64, 7), &[], 9).unwrap();
-        run(&archive.writer.lock(), "UPDATE waiting SET ids = ?1, terms = ?1", [damage]).unwrap();
-        archive.append(&calls(64, 64, 7), &[], 9).unwrap();
-        assert_eq!(all(&archive, &filter(), 99).len(), 128);
+fn a_damaged_waiting_row_is_made_anew_from_its_block() {
+    let events: Vec<_> = (0..128).map(|n| event(2 * n, 7)).collect();
+    for damage in [
+        "terms = CAST(terms AS TEXT)",
+        "terms = NULL",
+        "terms = substr(terms, 1, 20)",
+        "ids = zeroblob(length(ids))",
+        "checksum = -1",
+    ] {
+        let (damaged, whole) = (with_lists(), with_lists());
+        // The second block brings the merge.
+        for first in [0, 64] {
+            for archive in [&damaged, &whole] {
+                archive.append(&calls(first, 64, 7), &[], 9).unwrap();
+            }
+            run(&damaged.writer.lock(), &format!("UPDATE waiting SET {damage}"), []).unwrap();
+            assert_eq!(answers(&damaged, &events), answers(&whole, &events), "{damage}");
+        }
     }
+}
+
+#[test]
+fn damage_to_a_waiting_row_and_its_block_stops_no_write() {
+    let archive = with_lists();
+    archive.append(&calls(0, 64, 7), &[], 9).unwrap();
+    let damage = "UPDATE waiting SET terms = NULL; UPDATE bodies SET bytes = x'00'";
+    archive.writer.lock().execute_batch(damage).unwrap();
+    assert_eq!(archive.append(&calls(64, 64, 7), &[], 9).unwrap(), [true]);
 }

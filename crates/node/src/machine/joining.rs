@@ -11,6 +11,8 @@ use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 const NAME: &[u8] = b"joining";
 /// The row with the group's voters as they were known before.
 const VOTERS: &[u8] = b"joining-voters";
+/// The row with the generation in which they voted.
+const GENERATION: &[u8] = b"joining-generation";
 
 fn key(group: GroupId) -> Bytes {
     NodeStore::group_key(group, NAME)
@@ -34,25 +36,35 @@ pub(crate) fn write_voters(batch: &mut Batch, group: GroupId, directory: &Direct
     let voters = speakers.filter(|node| directory.votes(*node, group));
     let row: Vec<u8> = voters.flat_map(u64::to_be_bytes).collect();
     batch.put(Tree::Meta, NodeStore::group_key(group, VOTERS), row);
+    let generation = directory.placement(group).map_or(0, Placement::generation);
+    batch.put(
+        Tree::Meta,
+        NodeStore::group_key(group, GENERATION),
+        generation.to_be_bytes().to_vec(),
+    );
 }
 
-/// True if a node was such a voter, and the view, which has the group up to `shown`, is older than that.
+/// True if a node was such a voter, and the view is older than that. It has this generation of the group
+/// up to `shown`. A later generation comes from a recovery, which may have dropped both the voter and entries.
 pub(crate) fn is_later_voter(
     store: &NodeStore,
     group: GroupId,
-    shown: u64,
+    (generation, shown): (u32, u64),
     node: NodeId,
 ) -> Result<bool, StoreError> {
     let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, VOTERS))?;
     let is_named = row.is_some_and(|row| row.as_chunks().0.contains(&node.0.to_be_bytes()));
-    Ok(is_named && shown < read(store, group)?)
+    let row = store.engine().get(Tree::Meta, &NodeStore::group_key(group, GENERATION))?;
+    let known = row.and_then(|row| row.first_chunk().copied()).map_or(0, u32::from_be_bytes);
+    Ok(is_named && generation <= known && shown < read(store, group)?)
 }
 
 /// The log has come so far.
 pub(crate) fn delete(store: &NodeStore, group: GroupId) -> Result<(), StoreError> {
     let mut batch = Batch::default();
-    batch.delete(Tree::Meta, key(group));
-    batch.delete(Tree::Meta, NodeStore::group_key(group, VOTERS));
+    for name in [NAME, VOTERS, GENERATION] {
+        batch.delete(Tree::Meta, NodeStore::group_key(group, name));
+    }
     store.engine().apply(&batch)
 }
 

@@ -159,8 +159,9 @@ fn who_is_stopped_while_it_begins_to_vote_goes_on_with_what_its_log_has_made() {
 #[test]
 fn voters_that_were_known_before_count_only_while_the_view_is_older() {
     let (store, mut directory, mut batch) = (store(), DirectoryState::default(), Batch::default());
-    let placement =
+    let mut placement =
         Placement { group: GROUP.0, voters: vec![6, 9], leaving: vec![2], ..Placement::default() };
+    placement.ended.push(7);
     let record = Record {
         key: Key::Placement(GROUP.0).encode(),
         value: Some(placement.encode_to_vec().into()),
@@ -175,9 +176,10 @@ fn voters_that_were_known_before_count_only_while_the_view_is_older() {
         let is_later = |n: &u64| joining::is_later_voter(&store, GROUP, shown, NodeId(*n)).unwrap();
         (0..10).filter(is_later).collect()
     };
-    assert_eq!([later(0), later(58), later(59)], [vec![2, 6, 9], vec![2, 6, 9], vec![]]);
+    assert_eq!([(0, 0), (1, 58), (1, 59)].map(later), [vec![2, 6, 9], vec![2, 6, 9], vec![]]);
+    assert!(later((2, 58)).is_empty(), "the group was recovered at a lower index");
     joining::delete(&store, GROUP).unwrap();
-    assert!(later(0).is_empty());
+    assert!(later((0, 0)).is_empty());
 }
 
 #[test]
