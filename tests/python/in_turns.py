@@ -24,9 +24,9 @@ RUNS = {
     "writes of the root user: 64 clients": ("writes --alone --clients 64", 240),
     "writes of the root user: 256 clients": ("writes --alone --clients 256", 240),
     "writes of an IAM user: 64 clients": ("writes --alone --user --clients 64", 240),
-    "decisions: unary": ("grpc --only unary", 10),
-    "decisions: batches": ("grpc --only batch", 10),
-    "decisions: streams": ("grpc --only stream", 10),
+    "decisions: unary": ("grpc --only unary", 30),
+    "decisions: batches": ("grpc --only batch", 30),
+    "decisions: streams": ("grpc --only stream", 30),
 }
 
 
