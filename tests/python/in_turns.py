@@ -18,7 +18,7 @@ import time
 TURN_SECONDS = 0.1
 # The words for `bench`, and the seconds of a round. Stores need a while to come to their usual work.
 # Rounds of a minute scatter by three points.
-# A busy round should pass 524,288 writes: the trail then summarizes its index.
+# The busiest round should pass 524,288 writes: the trail then summarizes its index.
 RUNS = {
     "writes of the root user: 1 client": ("writes --alone --clients 1", 20),
     "writes of the root user: 64 clients": ("writes --alone --clients 64", 240),

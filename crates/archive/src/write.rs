@@ -25,7 +25,7 @@ fn epoch(db: &Connection, (oldest, newest): (u64, u64), weight: usize, now: u64)
         lists::merge(db)?;
         run(db, "INSERT INTO epochs VALUES (NULL, ?, ?, ?, ?, 1)", (now, oldest, newest, weight))?;
     }
-    Ok(value(db, "SELECT max(epoch) FROM epochs", [])?.unwrap_or_default())
+    Ok(lists::last_epoch(db)?.unwrap_or_default())
 }
 
 fn insert(archive: &Archive, db: &Connection, opened: &Opened, now: u64) -> Result<bool> {

@@ -90,6 +90,26 @@ fn an_index_waits_over_a_restart_and_is_merged_when_its_epoch_ends() {
 }
 
 #[test]
+fn a_merge_that_fails_midway_changes_nothing() {
+    let (failing, whole) = (with_lists(), with_lists());
+    let events: Vec<_> = (0..128).map(|n| event(2 * n, 7)).collect();
+    for archive in [&failing, &whole] {
+        archive.append(&calls(0, 64, 7), &[], 9).unwrap();
+    }
+    let fault = "CREATE TRIGGER fault BEFORE INSERT ON lists WHEN (SELECT count(*) FROM lists) = 3
+        BEGIN SELECT raise(FAIL, 'the disk is full'); END";
+    failing.writer.lock().execute_batch(fault).unwrap();
+    assert!(failing.append(&calls(64, 64, 7), &[], 9).is_err());
+    assert_eq!(["waiting", "ids", "lists"].map(|table| count(&failing, table)), [1, 0, 0]);
+    assert_eq!(answers(&failing, &events), answers(&whole, &events));
+    failing.writer.lock().execute_batch("DROP TRIGGER fault").unwrap();
+    for archive in [&failing, &whole] {
+        assert_eq!(archive.append(&calls(64, 64, 7), &[], 9).unwrap(), [true]);
+    }
+    assert_eq!(answers(&failing, &events), answers(&whole, &events));
+}
+
+#[test]
 fn a_sink_reads_no_block_of_another_account() {
     let archive = with_lists();
     for block in 0..3 {
