@@ -5,6 +5,9 @@
 //! that disagrees with a voter asks it for the digest of each account. It decides nothing about an account that differs until its rows are
 //! those of the voters: everybody else goes on. A reader's rows are fetched anew by itself. A voter's come from its log, so that nothing of
 //! them can be fetched without breaking what it has promised: it stays fenced until another votes in its place.
+//!
+//! A reader also holds its state against what a voter has signed ([`Examined`]). In a group that never rests, that alone makes it fetch the
+//! group anew: no account can be named there, and none is fenced.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,6 +38,8 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOKS_MAX: u32 = 40;
 /// Looks that a fetch has until it is begun anew.
 const FETCH_LOOKS: u32 = 20;
+/// A damaged reader that has moved on before this many looks, and could compare in none, fetches the group without a comparison.
+const RESTLESS_LOOKS: u32 = 6;
 /// How often the digests are taken until nothing was written meanwhile.
 const TRIES: u32 = 5;
 
@@ -49,10 +54,19 @@ enum NotCompared {
     Elsewhere,
 }
 
+/// How a reader's state of a group compares with the hash that a voter signed for its position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Examined {
+    pub(crate) signer: NodeId,
+    /// True if the two are equal.
+    pub(crate) is_intact: bool,
+}
+
 /// Groups in which this node's state differed from a voter's.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Suspicions {
     of: Arc<Mutex<BTreeMap<GroupId, NodeId>>>,
+    examined: Arc<Mutex<BTreeMap<GroupId, Examined>>>,
     told: Arc<Notify>,
 }
 
@@ -61,6 +75,19 @@ impl Suspicions {
     pub(crate) fn add(&self, group: GroupId, with: NodeId) {
         self.of.lock().insert(group, with);
         self.told.notify_one();
+    }
+
+    /// Notes what the last check of a group has found, and gives what the one before had.
+    pub(crate) fn note(&self, group: GroupId, found: Option<Examined>) -> Option<Examined> {
+        let mut examined = self.examined.lock();
+        match found {
+            Some(found) => examined.insert(group, found),
+            None => examined.remove(&group),
+        }
+    }
+
+    fn examined(&self, group: GroupId) -> Option<Examined> {
+        self.examined.lock().get(&group).copied()
     }
 }
 
@@ -220,7 +247,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         }
         tokio::time::sleep(LOOK_EVERY).await;
         for (group, with) in core::mem::take(&mut *suspicions.of.lock()) {
-            watched.entry(group).or_insert(Watched { with, looks: 0, fetched: None }).with = with;
+            watched.entry(group).or_insert(Watched::new(with)).with = with;
         }
         let mut over = Vec::new();
         for (group, of) in &mut watched {
@@ -233,7 +260,8 @@ pub(crate) async fn run(core: Arc<Core>) {
                 }
             }
             let fences = core.fences.of.lock().contains_key(group);
-            if of.looks >= LOOKS_MAX && !fences {
+            let is_damaged = suspicions.examined(*group).is_some_and(|found| !found.is_intact);
+            if of.looks >= LOOKS_MAX && !fences && !is_damaged && of.fetched.is_none() {
                 over.push(*group);
             }
         }
@@ -247,6 +275,56 @@ struct Watched {
     looks: u32,
     /// The look at which it was begun to be fetched anew.
     fetched: Option<u32>,
+    /// This node's position at the last look that could not compare.
+    position: u64,
+    /// Such looks in a row at which it was damaged and had moved on.
+    restless: u32,
+}
+
+impl Watched {
+    const fn new(with: NodeId) -> Self {
+        Self { with, looks: 0, fetched: None, position: 0, restless: 0 }
+    }
+
+    /// Has a reader fetch the group anew, unless that is under way. A group that was recovered can't be.
+    async fn fetch(&mut self, core: &Core, group: GroupId) {
+        let fetching = self.fetched.is_some_and(|at| self.looks < at + FETCH_LOOKS);
+        let one_generation = core.recoveries.ended(&core.views.load(), group).is_empty();
+        if core.group(group).is_none() && !fetching && one_generation {
+            (self.fetched, self.restless) = (Some(self.looks), 0);
+            core.gossip.tell(Input::FetchAnew(group)).await;
+        }
+    }
+}
+
+/// The accounts that differ. Where no comparison is possible, a signature may still say that none does, or that some must.
+async fn differing(
+    core: &Core,
+    group: GroupId,
+    of: &mut Watched,
+) -> Result<BTreeSet<u64>, NotCompared> {
+    let error = match compare(core, group, of.with).await {
+        Ok(differing) => {
+            of.restless = 0;
+            return Ok(differing);
+        }
+        Err(error) => error,
+    };
+    match core.gossip.suspicions.examined(group) {
+        Some(Examined { signer, is_intact: true }) if signer == of.with => {
+            return Ok(BTreeSet::new());
+        }
+        Some(Examined { is_intact: false, .. }) => {
+            // A node that hears nobody stands still, and keeps what it has.
+            let position = core.store.position(core.origin(group))?;
+            of.restless += u32::from(core::mem::replace(&mut of.position, position) != position);
+            if of.restless >= RESTLESS_LOOKS {
+                of.fetch(core, group).await;
+            }
+        }
+        _ => {}
+    }
+    Err(error)
 }
 
 /// Compares once; fences, mends or opens what differs. `true`: nothing differs.
@@ -265,7 +343,7 @@ async fn look(core: &Core, group: GroupId, of: &mut Watched) -> Result<bool, Not
         Some(leader) => of.with = leader,
         None => {}
     }
-    let differing = compare(core, group, of.with).await?;
+    let differing = differing(core, group, of).await?;
     let before: BTreeSet<u64> = {
         let fences = core.fences.of.lock();
         fences.get(&group).into_iter().flatten().map(|f| f.account).collect()
@@ -283,16 +361,16 @@ async fn look(core: &Core, group: GroupId, of: &mut Watched) -> Result<bool, Not
             tracing::warn!(%group, mended, "accounts that differed are as the voters have them");
         }
     }
-    if differing.is_empty() {
-        return Ok(true);
+    if !differing.is_empty() {
+        of.fetch(core, group).await;
+        return Ok(false);
     }
-    let fetching = of.fetched.is_some_and(|at| of.looks < at + FETCH_LOOKS);
-    let one_generation = core.recoveries.ended(&core.views.load(), group).is_empty();
-    if !votes && !fetching && one_generation {
-        of.fetched = Some(of.looks);
-        core.gossip.tell(Input::FetchAnew(group)).await;
+    if before.is_empty() && of.fetched.is_some() {
+        // Nobody knows how many accounts differed. One did at least.
+        *core.fences.mended.lock() += 1;
+        tracing::warn!(%group, "the group was fetched anew, and is as the voters have it");
     }
-    Ok(false)
+    Ok(true)
 }
 
 /// Fences these accounts of a group and no others.

@@ -4,6 +4,7 @@
 //! to the peers' lanes, to the store and to the view, in the order that `replica::Replica` prescribes: a merge is durable before
 //! it is published, and published before it is acknowledged.
 
+mod examining;
 mod merging;
 mod own;
 mod publishing;
@@ -312,6 +313,8 @@ pub(crate) struct Driver {
     pub(crate) swept: Duration,
     /// The time of the last look for displaced incarnations.
     pub(crate) tended: Duration,
+    /// When the states of groups were last held against their signatures.
+    pub(crate) examined: Duration,
 }
 
 impl Driver {
@@ -337,6 +340,7 @@ impl Driver {
                     tracing::warn!(%error, "tombstones were not collected");
                     self.collecting = Clock::default();
                 }
+                self.examine_all(now);
                 self.tend_own(now).await;
             }
             input = queues.wait(), if self.answers.is_empty() => match input {

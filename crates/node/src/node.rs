@@ -206,6 +206,7 @@ async fn driver(core: &Arc<Core>, store: &NodeStore, clock: Clock, seed: u64) ->
         forgotten: false,
         answers: VecDeque::new(),
         tended: Duration::ZERO,
+        examined: Duration::ZERO,
         swept: core.platform.monotonic(),
     }
 }

@@ -141,6 +141,8 @@ pub struct Replica {
     now: Duration,
     /// Origins of which an unverified state is half in the store: nothing of them is taken until the node starts anew.
     stuck: BTreeSet<Origin>,
+    /// Sources whose answer about an origin was refused a moment ago, and when.
+    failed: BTreeMap<(Origin, NodeId), Duration>,
     /// Everything merged, durable or not.
     merged: Clock,
     /// What of it the driver reported as durable.
@@ -185,6 +187,7 @@ impl Replica {
             incarnations: incarnations::of_clock(&clock),
             now: Duration::ZERO,
             stuck: BTreeSet::new(),
+            failed: BTreeMap::new(),
             merged: clock.clone(),
             durable: clock.clone(),
             unsaved: VecDeque::new(),

@@ -71,6 +71,7 @@ impl Driver {
             return;
         }
         self.digests.reset(group);
+        self.gossip.suspicions.note(group, None);
         self.replica.lost(origin, 0);
         self.waiting.hollow.insert(group);
     }

@@ -83,6 +83,7 @@ async fn driver() -> (Driver, Gossip, Queues) {
         forgotten: false,
         answers: VecDeque::new(),
         tended: Duration::ZERO,
+        examined: Duration::ZERO,
         swept: Duration::ZERO,
     };
     (driver, gossip, queues)

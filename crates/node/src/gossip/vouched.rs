@@ -60,7 +60,16 @@ impl Driver {
         let (_batch, changes) = self.store.merge(&state.writes, &clock, state.replaced.as_ref())?;
         let group = state.origin.group().unwrap_or_default();
         let leads_to = self.digests.after(group, &changes);
-        let genuine = vouched_state(&state.proof).is_some_and(|vouched| vouched[..] == leads_to);
+        let mut genuine =
+            vouched_state(&state.proof).is_some_and(|vouched| vouched[..] == leads_to);
+        if !genuine && !state.spilled && self.examine(group) {
+            // No records lead from a damaged state to a signed one, so the source is not to blame. A voter
+            // could sign any state, and is believed: denials must go on to arrive. Anybody else is not.
+            if !self.views.load().directory.votes(state.from.0, group) {
+                return Ok(());
+            }
+            genuine = true;
+        }
         if genuine && !self.replica.is_first_hand(state.from, state.origin) {
             self.drop_unproven(&mut state, &changes)?;
         }

@@ -3,7 +3,7 @@
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
 use tidegate_model::record::Placement;
-use tidegate_replica::{GroupId, Header, Origin, Proof, RangePage, Records};
+use tidegate_replica::{GroupId, Header, NodeId, Origin, Proof, RangePage, Records};
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use super::{BatchProof, Vouching};
@@ -41,6 +41,21 @@ fn head(store: &NodeStore, origin: Origin, group: GroupId, position: u64) -> Opt
         return None;
     }
     (row.get_u64() == position).then_some(row)
+}
+
+impl Vouched<'_> {
+    /// Who signed the stored state of a group, and the hash that it signed. `None`: nobody did, or the group is being recovered.
+    pub(crate) fn signed_state(&self, group: GroupId) -> Option<(NodeId, Bytes)> {
+        let view = self.vouching.views.load();
+        let beside = self.vouching.beside.get();
+        if beside.is_some_and(|beside| beside.recoveries.under_way(&view, group).is_some()) {
+            return None;
+        }
+        let generation = view.directory.placement(group)?.generation();
+        let origin = Origin::Group { group, generation };
+        let proof = head(self.store, origin, group, self.store.position(origin).ok()?)?;
+        BatchProof::decode(proof).ok().map(|proof| (NodeId(proof.node), proof.state))
+    }
 }
 
 impl Records for Vouched<'_> {

@@ -86,6 +86,7 @@ impl Replica {
         let have = self.merged.get(origin);
         let ahead = self.peers.iter().filter(|(_, p)| p.merged(origin) > have);
         let mut sources: Vec<NodeId> = ahead.map(|(node, _)| *node).collect();
+        sources.retain(|n| self.failed.get(&(origin, *n)).is_none_or(|at| now >= *at + PATIENCE));
         if sources.iter().any(|n| *n != silent) {
             sources.retain(|n| *n != silent);
         }

@@ -6,7 +6,10 @@
 use core::time::Duration;
 
 use super::{Alarm, CaughtUp, Replica, merging::Incoming};
-use crate::{Clock, Dot, GroupId, NodeId, Origin, Records, catch_up::RETRIES};
+use crate::{
+    Clock, Dot, GroupId, NodeId, Origin, Records,
+    catch_up::{PATIENCE, RETRIES},
+};
 
 /// A node that only passes things on has this long to bring what a writer or voter offers.
 const SECOND_HAND_MAX: Duration = Duration::from_secs(5);
@@ -90,9 +93,11 @@ impl Replica {
         }
     }
 
+    /// Asks a source that has not just failed as well. When all have, a peer's next digest begins the next pull.
     fn pull_elsewhere(&mut self, now: Duration, origin: Origin, not: NodeId) {
-        let to = self.another_source(now, origin, not).filter(|to| *to != not);
-        if let Some(to) = to {
+        self.failed.retain(|_, at| now < *at + PATIENCE);
+        self.failed.insert((origin, not), now);
+        if let Some(to) = self.another_source(now, origin, not) {
             self.counters.pulls_rerouted += 1;
             self.begin_pull(now, origin, to, RETRIES);
         }

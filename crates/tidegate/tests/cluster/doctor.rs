@@ -7,7 +7,7 @@ use prost::Message;
 use tidegate_client::Client;
 use tidegate_model::{Key, record::User};
 use tidegate_proto::{
-    iam::v1::{CreateAccountRequest, CreateAccountResponse},
+    iam::v1::{CreateAccountRequest, CreateAccountResponse, ListUsersRequest, ListUsersResponse},
     membership::v1::{TransferLeaderRequest, TransferLeaderResponse},
 };
 use tidegate_replica::{Clock, Record};
@@ -15,11 +15,14 @@ use tidegate_store::{Committer, Engine, NodeStore, SledEngine, SledOptions};
 use tonic_types::StatusExt;
 
 use crate::harness::{
-    Cluster, Profile, authorize, call, create, eventually, question, tidegate, users,
+    Cluster, LIST_USERS, Profile, authorize, call, create, eventually, put_policy, question,
+    tidegate, users,
 };
 
 const TRANSFER: &str = "/tidegate.membership.v1.MembershipService/TransferLeader";
 const CREATE_ACCOUNT: &str = "/tidegate.iam.v1.AccountService/CreateAccount";
+const DENY_ALL: &str =
+    r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
 
 /// Makes another account, and gives its root user's profile.
 async fn member(cluster: &Cluster) -> (u64, Profile) {
@@ -138,4 +141,59 @@ async fn an_account_that_differs_is_fenced_at_that_node_alone_and_mended() {
     cluster.serves(3).await;
     assert_eq!(reason(&theirs).await, "ACCOUNT_FENCED", "a restart opens nothing");
     assert_eq!(reason(&profile.connect(4).await.unwrap()).await, "", "others go on");
+}
+
+/// Whether a node shows `ada` as she was created.
+async fn has_ada_right(profile: &Profile, node: u64) -> bool {
+    let Some(client) = profile.connect(node).await else { return false };
+    let page: Result<ListUsersResponse, _> =
+        call(&client, LIST_USERS, ListUsersRequest::default()).await;
+    page.is_ok_and(|page| page.users.iter().any(|u| u.user_name == "ada" && u.path == "/"))
+}
+
+/// Digests are compared at equal positions. A damaged reader that is behind, or whose group never rests, may not get to any.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_damaged_reader_is_mended_when_it_is_behind_and_when_its_group_never_rests() {
+    let mut cluster = Cluster::running().await;
+    let (account, profile) = member(&cluster).await;
+    eventually("the account has a user", async || {
+        let Some(client) = profile.connect(1).await else { return false };
+        create(&client, "ada").await.is_ok()
+    })
+    .await;
+    let (home, store) = (profile.connect(1).await.unwrap(), cluster.path().join("n4/store"));
+    cluster.agree(&[1, 2, 3, 4, 5]).await;
+
+    cluster.kill_nine(4);
+    corrupt(&store, account, "ada");
+    eventually("it misses a write", async || create(&home, "bob").await.is_ok()).await;
+    cluster.start(4);
+    let log = cluster.log(4);
+    let said = |words: &str| std::fs::read_to_string(&log).unwrap().contains(words);
+    eventually("it finds the account", async || said("it decides nothing about the account")).await;
+    eventually("it opens the account", async || said("are as the voters have them")).await;
+    eventually("it is mended", async || has_ada_right(&profile, 4).await).await;
+    cluster.agree(&[1, 2, 3, 4, 5]).await;
+
+    cluster.kill_nine(4);
+    corrupt(&store, account, "ada");
+    let mut writers = tokio::task::JoinSet::new();
+    for _writer in 0..4 {
+        let home = home.clone();
+        writers.spawn(async move {
+            loop {
+                let _any_outcome = put_policy(&home, "bob", DENY_ALL).await;
+            }
+        });
+    }
+    cluster.start(4);
+    eventually("it is mended under load", async || has_ada_right(&profile, 4).await).await;
+    eventually("the doctor tells of it", async || {
+        accounts(&cluster).iter().any(|found| found.0 == "warn" && found.1 == "n4")
+    })
+    .await;
+    writers.shutdown().await;
+    cluster.agree(&[1, 2, 3, 4, 5]).await;
+    assert!(!said("forgery"), "it blames no peer for its own damage");
+    assert!(!std::fs::read_to_string(cluster.log(5)).unwrap().contains("a voter has signed"));
 }

@@ -47,23 +47,34 @@ async fn among_signers() -> Driver {
 
 /// The taken node says that it is ahead, is asked, and answers so. Gives whether the driver took it.
 async fn answers(driver: &mut Driver, records: Vec<Record>, upto: u64, proof: &Bytes) -> bool {
+    brings(driver, TAKEN, records, upto, proof).await
+}
+
+/// The same of any node.
+async fn brings(
+    driver: &mut Driver,
+    from: NodeId,
+    records: Vec<Record>,
+    upto: u64,
+    proof: &Bytes,
+) -> bool {
     let now = driver.platform.monotonic();
     let merged = Clock::from_iter([(ORIGIN, upto)]);
     let ahead = Message::Digest { merged, published: Clock::default(), digests: Vec::new() };
-    driver.hear(now, TAKEN, ahead);
-    let mut nonce = None;
+    driver.hear(now, from, ahead);
+    let mut asked = None;
     while let Some(output) = driver.replica.poll() {
-        if let Output::Send { to: TAKEN, message: Message::Pull { nonce: n, .. }, .. } = output {
-            nonce = Some(n);
+        if let Output::Send { message: Message::Pull { nonce: n, after, .. }, .. } = output {
+            asked = Some((n, after));
         }
     }
+    let ((nonce, after), next) = (asked.expect("a question"), Continuation::Done);
     let (trace, proof) = (None, Some(proof.clone()));
-    let frame = Frame { origin: ORIGIN, after: 0, upto, records, trace, proof };
-    let (nonce, next) = (nonce.expect("a question"), Continuation::Done);
+    let frame = Frame { origin: ORIGIN, after, upto, records, trace, proof };
     let mut page = Message::PullReply { nonce, answer: 1, frame, cut: upto, next, replaces: false };
-    match driver.vouching.check(TAKEN, &mut page) {
-        Ok(()) => driver.hear(now, TAKEN, page),
-        Err(refused) => driver.take(Input::Refused { from: TAKEN, refused }),
+    match driver.vouching.check(from, &mut page) {
+        Ok(()) => driver.hear(now, from, page),
+        Err(refused) => driver.take(Input::Refused { from, refused }),
     }
     driver.carry_out().await.unwrap();
     driver.views.load().positions.get(ORIGIN) == upto
@@ -170,4 +181,28 @@ async fn a_made_up_tombstone_beside_a_genuine_state_is_not_kept() {
         (driver.store.tombstones().unwrap(), driver.store.collected(ORIGIN).unwrap()),
         (0, 2)
     );
+}
+
+#[tokio::test]
+async fn a_damaged_reader_blames_nobody_and_believes_only_voters() {
+    let mut driver = among_signers().await;
+    let (ada, bob) = (user(1, "ada", "AIDA1"), user(2, "bob", "AIDA2"));
+    let first = vouched(&driver, std::slice::from_ref(&ada), 1);
+    let second = vouched(&driver, &[ada.clone(), bob.clone()], 2);
+    assert!(answers(&mut driver, vec![ada.clone()], 1, &first).await);
+    assert!(!driver.examine(GROUP));
+
+    // While its own state is intact, even a voter's records must make the signed state.
+    let made_up = vec![user(2, "eve", "AIDA3")];
+    assert!(!brings(&mut driver, HOME, made_up.clone(), 2, &second).await);
+    assert_eq!(driver.replica.counters().forged, 1);
+
+    let damage = tidegate_store::Change { old: Some(ada), new: user(1, "ada", "AIDA7") };
+    driver.digests.change(&[damage]);
+    let alarms = driver.metrics.alarms.get();
+    assert!(!answers(&mut driver, made_up, 2, &second).await, "damage opens no door");
+    assert!(!answers(&mut driver, vec![bob.clone()], 2, &second).await);
+    assert!(brings(&mut driver, HOME, vec![bob], 2, &second).await);
+    assert!(driver.examine(GROUP), "and it knows that it is still damaged");
+    assert_eq!((driver.replica.counters().forged, driver.metrics.alarms.get() - alarms), (1, 1));
 }

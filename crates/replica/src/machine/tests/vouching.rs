@@ -77,6 +77,21 @@ fn a_forged_state_changes_nothing_and_another_source_is_asked() {
 }
 
 #[test]
+fn a_node_that_believes_no_source_asks_each_once_and_then_waits() {
+    let mut rig = Rig::new();
+    let mut asked = rig.hear(NEIGHBOUR, ahead(3));
+    let _known = rig.hear(HOME, ahead(3));
+    for source in [NEIGHBOUR, HOME] {
+        let state = check(&rig.hear(source, vouched(nonce(&asked), 3)));
+        rig.replica.checked(rig.now, state, false, &rig.store);
+        asked = rig.outputs();
+    }
+    assert_eq!(sent(&asked), [], "both have just failed");
+    let again = rig.hear(NEIGHBOUR, ahead(3));
+    assert!(matches!(sent(&again)[..], [(NEIGHBOUR, Message::Pull { .. })]), "{again:?}");
+}
+
+#[test]
 fn what_the_driver_refused_is_told_and_asked_for_elsewhere() {
     let mut rig = Rig::new();
     let _asked = rig.hear(NEIGHBOUR, ahead(3));
