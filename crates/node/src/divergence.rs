@@ -6,8 +6,8 @@
 //! those of the voters: everybody else goes on. A reader's rows are fetched anew by itself. A voter's come from its log, so that nothing of
 //! them can be fetched without breaking what it has promised: it stays fenced until another votes in its place.
 //!
-//! A reader also holds its state against what a voter has signed ([`Examined`]). In a group that never rests, that alone makes it fetch the
-//! group anew: no account can be named there, and none is fenced.
+//! A reader also holds its state against what a voter has signed ([`Examined`]). In a group that never rests no account can be named, and
+//! none is fenced; a reader that started with a damaged store fetches such a group all the same.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -58,8 +58,18 @@ enum NotCompared {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Examined {
     pub(crate) signer: NodeId,
-    /// True if the two are equal.
-    pub(crate) is_intact: bool,
+    pub(crate) verdict: Verdict,
+}
+
+/// What such a check has found.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// The two are equal.
+    Intact,
+    /// They began to differ while this node ran. The signer may be the damaged one.
+    Differs,
+    /// They have differed since this node read its store.
+    Damaged,
 }
 
 /// Groups in which this node's state differed from a voter's.
@@ -77,16 +87,17 @@ impl Suspicions {
         self.told.notify_one();
     }
 
-    /// Notes what the last check of a group has found, and gives what the one before had.
-    pub(crate) fn note(&self, group: GroupId, found: Option<Examined>) -> Option<Examined> {
+    /// Notes what the last check of a group has found.
+    pub(crate) fn note(&self, group: GroupId, found: Option<Examined>) {
         let mut examined = self.examined.lock();
-        match found {
+        let _before = match found {
             Some(found) => examined.insert(group, found),
             None => examined.remove(&group),
-        }
+        };
     }
 
-    fn examined(&self, group: GroupId) -> Option<Examined> {
+    /// What that was.
+    pub(crate) fn examined(&self, group: GroupId) -> Option<Examined> {
         self.examined.lock().get(&group).copied()
     }
 }
@@ -260,8 +271,7 @@ pub(crate) async fn run(core: Arc<Core>) {
                 }
             }
             let fences = core.fences.of.lock().contains_key(group);
-            let is_damaged = suspicions.examined(*group).is_some_and(|found| !found.is_intact);
-            if of.looks >= LOOKS_MAX && !fences && !is_damaged && of.fetched.is_none() {
+            if of.looks >= LOOKS_MAX && !fences && of.fetched.is_none() {
                 over.push(*group);
             }
         }
@@ -277,7 +287,7 @@ struct Watched {
     fetched: Option<u32>,
     /// This node's position at the last look that could not compare.
     position: u64,
-    /// Such looks in a row at which it was damaged and had moved on.
+    /// Such looks at which it was damaged and had moved on, since the last comparison.
     restless: u32,
 }
 
@@ -311,10 +321,13 @@ async fn differing(
         Err(error) => error,
     };
     match core.gossip.suspicions.examined(group) {
-        Some(Examined { signer, is_intact: true }) if signer == of.with => {
+        Some(Examined { signer, verdict: Verdict::Intact })
+            if signer == of.with && core.views.load().directory.votes(signer.0, group) =>
+        {
             return Ok(BTreeSet::new());
         }
-        Some(Examined { is_intact: false, .. }) => {
+        // Without a directory a node believes its settings: only a comparison may take that away.
+        Some(Examined { verdict: Verdict::Damaged, .. }) if group != GroupId::DIRECTORY => {
             // A node that hears nobody stands still, and keeps what it has.
             let position = core.store.position(core.origin(group))?;
             of.restless += u32::from(core::mem::replace(&mut of.position, position) != position);

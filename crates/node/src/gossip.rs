@@ -275,6 +275,8 @@ pub(crate) struct Waiting {
     spilled: BTreeSet<Origin>,
     /// Groups of which the store has less than the view.
     hollow: BTreeSet<GroupId>,
+    /// Groups that are to be fetched anew once no merge waits.
+    wrong: BTreeSet<GroupId>,
     /// Groups that the next publication shows anew.
     anew: BTreeSet<GroupId>,
     /// Those who wait until no merge of this node's own groups is left.
@@ -320,6 +322,7 @@ pub(crate) struct Driver {
 impl Driver {
     /// Runs until the queue closes or the store fails.
     pub(crate) async fn run(mut self, mut queues: Queues) {
+        self.examine_at_start();
         let mut ticks = tokio::time::interval(TICK);
         ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         while self.step(&mut queues, &mut ticks).await {}
@@ -362,6 +365,7 @@ impl Driver {
             return false;
         }
         self.end_hand_over();
+        self.fetch_wrong_groups();
         true
     }
 
@@ -431,7 +435,7 @@ impl Driver {
                 self.replica.lost(origin, stands);
                 self.waiting.hollow.extend(origin.group());
             }
-            Input::FetchAnew(group) => self.fetch_anew(group),
+            Input::FetchAnew(group) => self.waiting.wrong.extend([group]),
             Input::Ended(ended) => self.replica.set_ended(ended),
             Input::Confirmed { id, positions } => self.replica.confirmed(now, id, positions),
             Input::Coverage { positions, scope, reply } => {
@@ -456,24 +460,26 @@ impl Driver {
 
     async fn carry_out(&mut self) -> Result<(), StoreError> {
         loop {
-            let (mut merges, mut stored) = (Vec::new(), false);
-            while let Some(output) = self.replica.poll() {
-                match output {
-                    Output::Send { to, lane, message } => {
-                        self.peers.send(to, lane, message.encode());
+            let (mut merges, mut checks, mut stored) = (Vec::new(), VecDeque::new(), false);
+            loop {
+                while let Some(output) = self.replica.poll() {
+                    match output {
+                        Output::Send { to, lane, message } => {
+                            self.peers.send(to, lane, message.encode());
+                        }
+                        Output::Merge(batch) => merges.push(batch),
+                        Output::Check(state) => checks.push_back(state),
+                        Output::Answer(answer) => self.answer_later(answer),
+                        Output::Confirm { id, groups } => self.confirm(id, groups),
+                        Output::Propagated(event) => self.propagated(event),
+                        Output::Alarm(alarm) => self.alarm(&alarm),
                     }
-                    Output::Merge(batch) => merges.push(batch),
-                    Output::Check(state) => {
-                        // It rests on all that was merged before.
-                        stored |= !merges.is_empty();
-                        self.merge(core::mem::take(&mut merges))?;
-                        self.check(state)?;
-                    }
-                    Output::Answer(answer) => self.answer_later(answer),
-                    Output::Confirm { id, groups } => self.confirm(id, groups),
-                    Output::Propagated(event) => self.propagated(event),
-                    Output::Alarm(alarm) => self.alarm(&alarm),
                 }
+                let Some(state) = checks.pop_front() else { break };
+                // Its records will join all that the machine has merged, also what came behind them in this turn.
+                stored |= !merges.is_empty();
+                self.merge(core::mem::take(&mut merges))?;
+                self.check(state)?;
             }
             self.refresh();
             let waits =

@@ -109,7 +109,7 @@ impl fmt::Debug for Validator {
 /// |---|---|---|
 /// | `Send` | hands the message to the lane's connection | may be lost, delayed, doubled or overtaken: it is repaired |
 /// | `Merge` | stores the batch, atomically and in the order given; then [`persisted`](Self::persisted), then publishes the view, then [`published`](Self::published) | must not be skipped or reordered: its clock is already counted on. A store that fails stops the node; at restart the machine begins from the stored clock |
-/// | `Check` | compares the state with what vouches for it, then [`checked`](Self::checked) | must be done before the next output |
+/// | `Check` | compares the state with what vouches for it, then [`checked`](Self::checked) | must be done when every `Merge` that the machine has given out is stored, also later ones, and before the next input: else the state that is checked is not the one that the records join |
 /// | `Confirm` | begins a `ReadIndex` now, then [`confirmed`](Self::confirmed), with no position where it leads no group | may never answer |
 /// | `Propagated`, `Alarm` | tells whoever listens | |
 ///

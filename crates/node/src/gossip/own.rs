@@ -52,9 +52,18 @@ impl Driver {
         }
     }
 
+    /// Begins the fetches that wait. A merge from before a fetch must not be stored behind it: it would pass for the whole group.
+    pub(super) fn fetch_wrong_groups(&mut self) {
+        while self.waiting.merges.is_empty()
+            && let Some(group) = self.waiting.wrong.pop_first()
+        {
+            self.fetch_anew(group);
+        }
+    }
+
     /// Drops what the store has of a group that this node does not vote in; gossip brings it anew, and the view keeps what it has until
     /// all of it is there.
-    pub(super) fn fetch_anew(&mut self, group: GroupId) {
+    fn fetch_anew(&mut self, group: GroupId) {
         if self.replica.votes_in(group) {
             return;
         }
@@ -64,7 +73,11 @@ impl Driver {
             let mut batch = self.store.forget(origin)?;
             // Until it is here again no freshness from before a restart counts.
             joining::write(&mut batch, group, known);
-            self.store.engine().apply(&batch)
+            match self.store.engine().apply(&batch) {
+                // It is in the store; only its way to the disk is longer.
+                Err(StoreError::Full { .. }) => Ok(()),
+                applied => applied,
+            }
         };
         if let Err(error) = forget() {
             tracing::error!(%error, %group, "a group could not be fetched anew");

@@ -24,7 +24,8 @@ impl Driver {
         let spilled = core::mem::take(&mut self.waiting.spilled);
         let hollow = core::mem::take(&mut self.waiting.hollow);
         let heirs = core::mem::take(&mut self.waiting.heirs);
-        let empty = Waiting { spilled, hollow, heirs, ..Waiting::default() };
+        let wrong = core::mem::take(&mut self.waiting.wrong);
+        let empty = Waiting { spilled, hollow, wrong, heirs, ..Waiting::default() };
         let Waiting { merges, records, positions, anew, .. } =
             core::mem::replace(&mut self.waiting, empty);
         let now = self.platform.monotonic();

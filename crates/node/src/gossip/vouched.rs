@@ -54,26 +54,30 @@ impl Driver {
         }
     }
 
-    /// Holds the end of a catch-up against what vouches for it.
+    /// Holds the end of a catch-up against what vouches for it. All that the machine has merged must be stored.
     pub(super) fn check(&mut self, mut state: CaughtUp) -> Result<(), StoreError> {
-        let clock = Clock::from_iter([(state.origin, state.upto)]);
-        let (_batch, changes) = self.store.merge(&state.writes, &clock, state.replaced.as_ref())?;
-        let group = state.origin.group().unwrap_or_default();
-        let leads_to = self.digests.after(group, &changes);
-        let mut genuine =
-            vouched_state(&state.proof).is_some_and(|vouched| vouched[..] == leads_to);
-        if !genuine && !state.spilled && self.examine(group) {
-            // No records lead from a damaged state to a signed one, so the source is not to blame. A voter
-            // could sign any state, and is believed: denials must go on to arrive. Anybody else is not.
-            if !self.views.load().directory.votes(state.from.0, group) {
-                return Ok(());
-            }
-            genuine = true;
-        }
-        if genuine && !self.replica.is_first_hand(state.from, state.origin) {
-            self.drop_unproven(&mut state, &changes)?;
-        }
         let now = self.platform.monotonic();
+        // The machine takes nothing of a state that pushes have overtaken.
+        let mut genuine = state.upto <= self.replica.merged_clock().get(state.origin);
+        if !genuine {
+            let clock = Clock::from_iter([(state.origin, state.upto)]);
+            let (_batch, changes) =
+                self.store.merge(&state.writes, &clock, state.replaced.as_ref())?;
+            let group = state.origin.group().unwrap_or_default();
+            let leads_to = self.digests.after(group, &changes);
+            genuine = vouched_state(&state.proof).is_some_and(|vouched| vouched[..] == leads_to);
+            if genuine && !self.replica.is_first_hand(state.from, state.origin) {
+                self.drop_unproven(&mut state, &changes)?;
+            } else if !genuine && !state.spilled && self.examine(group) {
+                // No records lead from a damaged state to a signed one, so the source is not to blame. A voter
+                // could sign any state, and is believed: denials must go on to arrive. Anybody else is not.
+                if !self.views.load().directory.votes(state.from.0, group) {
+                    self.replica.unchecked(now, &state);
+                    return Ok(());
+                }
+                genuine = true;
+            }
+        }
         let records = Vouched { store: &self.store, vouching: &self.vouching };
         self.replica.checked(now, state, genuine, &records);
         Ok(())

@@ -181,8 +181,8 @@ pub enum Output {
     },
     /// Make a batch durable, then call [`Replica::persisted`](crate::Replica::persisted).
     Merge(MergeBatch),
-    /// See whether what is stored, with every batch before and these records, is the state that is vouched for; then call
-    /// [`Replica::checked`](crate::Replica::checked) with the same, before anything else is done.
+    /// Store all batches that wait, also those behind this output. See whether the store with these records is the state that is
+    /// vouched for. Then call [`Replica::checked`](crate::Replica::checked) with the same, before anything else is done.
     Check(CaughtUp),
     /// Call [`Replica::answer_on`](crate::Replica::answer_on) with the same, soon: another page is to be sent. What is urgent goes before it.
     Answer(Answer),

@@ -93,6 +93,12 @@ impl Replica {
         }
     }
 
+    /// The driver can't tell if a catch-up is genuine. Nobody is blamed, and another source is asked.
+    pub fn unchecked(&mut self, now: Duration, state: &CaughtUp) {
+        self.counters.unvouched += 1;
+        self.pull_elsewhere(now, state.origin, state.from);
+    }
+
     /// Asks a source that has not just failed as well. When all have, a peer's next digest begins the next pull.
     fn pull_elsewhere(&mut self, now: Duration, origin: Origin, not: NodeId) {
         self.failed.retain(|_, at| now < *at + PATIENCE);

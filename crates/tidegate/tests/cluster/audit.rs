@@ -103,21 +103,26 @@ pub(crate) async fn has_all(
     users: &BTreeSet<String>,
     sessions: &BTreeSet<String>,
 ) {
-    for (name, member, wanted) in [
-        ("CreateUser", "/requestParameters/userName", users),
-        ("GetRoleCredentials", "/responseElements/credentials/accessKeyId", sessions),
-    ] {
-        eventually(&format!("n{node} has a record of each {name}"), async || {
-            tokio::time::sleep(Duration::from_millis(300)).await;
-            let all = records(cluster, node, name).await;
-            wanted.is_subset(
-                &all.iter()
-                    .map(|r| r.pointer(member).unwrap().as_str().unwrap().to_owned())
-                    .collect(),
-            )
-        })
-        .await;
-    }
+    has_each(cluster, node, "CreateUser", "/requestParameters/userName", users).await;
+    let key = "/responseElements/credentials/accessKeyId";
+    has_each(cluster, node, "GetRoleCredentials", key, sessions).await;
+}
+
+/// Waits until a node has, for each of these values, a record of an operation with that value in a member.
+pub(crate) async fn has_each(
+    cluster: &Cluster,
+    node: u64,
+    name: &str,
+    member: &str,
+    wanted: &BTreeSet<String>,
+) {
+    eventually(&format!("n{node} has a record of each {name}"), async || {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        let all = records(cluster, node, name).await;
+        let value = |record: &Value| record.pointer(member).unwrap().as_str().unwrap().to_owned();
+        wanted.is_subset(&all.iter().map(value).collect())
+    })
+    .await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

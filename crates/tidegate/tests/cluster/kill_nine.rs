@@ -14,6 +14,7 @@ use std::{
 };
 
 use crate::audit::{self, Sessions};
+use crate::flood::{self, Flood};
 use crate::harness::{Cluster, NODES, Profile, create, eventually, users};
 
 /// Writers that create users until they are told to stop, each through any node.
@@ -131,6 +132,7 @@ async fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
 async fn each_node_in_turn_and_then_all_at_once_come_back() {
     let mut cluster = Cluster::running().await;
     let sessions = Sessions::start(&cluster, &NODES, "web").await;
+    let flood = Flood::start(&cluster, 4, "flood").await;
     let writers = Writers::start(&cluster.profile, &NODES, "t");
     for victim in NODES {
         cluster.kill_nine(victim);
@@ -154,10 +156,11 @@ async fn each_node_in_turn_and_then_all_at_once_come_back() {
     })
     .await;
     let wanted = writers.stop().await;
-    let issued = sessions.issued();
-    drop(sessions);
+    let (issued, flooded) = (sessions.issued(), flood.acknowledged());
+    drop((sessions, flood));
     for node in NODES {
         audit::has_all(&cluster, node, &wanted, &issued).await;
+        flood::has_all(&cluster, node, &flooded).await;
     }
     check(&cluster, &wanted).await;
     println!("{} acknowledged writes, {before} of them before all nodes were killed", wanted.len());

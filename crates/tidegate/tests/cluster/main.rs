@@ -22,6 +22,7 @@ mod copies;
 mod cut_off;
 mod disk;
 mod doctor;
+mod flood;
 mod forgotten;
 mod forks;
 mod full_disk;

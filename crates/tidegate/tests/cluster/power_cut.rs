@@ -15,6 +15,7 @@ use toml::Value;
 use crate::{
     audit::{self, Sessions},
     disk::{self, Mounted},
+    flood::{self, Flood},
     harness::{Cluster, eventually, users},
     kill_nine::Writers,
 };
@@ -81,15 +82,16 @@ impl Machine {
         self.start(&mounted.at);
         self.cluster.serves(1).await;
         let sessions = Sessions::start(&self.cluster, &[1], &format!("r{round}")).await;
+        let flood = Flood::start(&self.cluster, 1, &format!("r{round}flood")).await;
         let writers = Writers::start(&self.cluster.profile, &[1], &format!("r{round}w"));
         eventually("writes are acknowledged", async || writers.acknowledged().len() >= 20).await;
         tokio::time::sleep(Duration::from_millis(rand::random::<u64>() % 1_000)).await;
         acknowledged.extend(writers.acknowledged());
-        let issued = sessions.issued();
+        let (issued, flooded) = (sessions.issued(), flood.acknowledged());
         disk::while_frozen(&self.below, || disk::copy(&image, &copy));
         let later = writers.acknowledged().len();
         self.cluster.kill_nine(1);
-        drop(sessions);
+        drop((sessions, flood));
         drop(writers.stop().await);
         drop(mounted);
 
@@ -111,6 +113,7 @@ impl Machine {
         .await;
         if self.fsync {
             audit::has_all(&self.cluster, 1, acknowledged, &issued).await;
+            flood::has_all(&self.cluster, 1, &flooded).await;
         }
         self.cluster.kill_nine(1);
         let log = fs::read_to_string(self.cluster.log(1)).unwrap();

@@ -12,7 +12,8 @@ use std::{
 use tidegate_client::Receipt;
 use tidegate_proto::{
     cluster::v1::{
-        DescribeClusterRequest, DescribeClusterResponse, Link, SetLinkRequest, SetLinkResponse,
+        ChangeVotersRequest, DescribeClusterRequest, DescribeClusterResponse, Link, SetLinkRequest,
+        SetLinkResponse,
     },
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
     region::v1::{QuarantineRequest, Target, target::Target as Whom},
@@ -68,7 +69,12 @@ async fn recovered(cluster: &Cluster, at: u64, voters: &str) -> serde_json::Valu
 
 /// Whether all groups have these voters, and nobody leaves or learns any more.
 async fn settled(cluster: &Cluster, at: u64, voters: &[u64]) -> bool {
-    let client = cluster.client(at).await;
+    settled_at(cluster, cluster.profile.address(at), voters).await
+}
+
+/// The same, as the node at an address says.
+async fn settled_at(cluster: &Cluster, address: &str, voters: &[u64]) -> bool {
+    let Some(client) = cluster.profile.connect_to(address).await else { return false };
     let said: Result<DescribeClusterResponse, _> =
         call(&client, DESCRIBE, DescribeClusterRequest {}).await;
     said.is_ok_and(|said| {
@@ -250,6 +256,54 @@ async fn another_region_becomes_the_home_and_tokens_of_what_was_dropped_are_refu
     let log = std::fs::read_to_string(cluster.log(1)).unwrap();
     assert!(log.contains("was evicted while it was away"), "it was told: {log}");
     assert!(settled(&cluster, 4, &[4, 6, 7]).await, "it votes in nothing");
+}
+
+/// Such a voter has dropped the directory that gossip brought, and with it all that said which generation runs.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrives() {
+    let mut cluster = Cluster::running().await;
+    cluster.agree(&NODES).await;
+    cluster.kill_nine(1);
+    cluster.kill_nine(2);
+    recovered(&cluster, 4, "3").await;
+    eventually("one node votes", async || settled(&cluster, 4, &[3]).await).await;
+
+    // Node 1 founded the cluster and comes back as a reader. Node 6 is new.
+    let filter = "warn,openraft=off,tidegate_node::machine=info";
+    cluster.environment.push(("TIDEGATE_LOG".to_owned(), filter.to_owned()));
+    cluster.start(1);
+    let sixth = cluster.join_by(3, 6, "eu-central-1").await;
+    eventually("it is back", async || settled_at(&cluster, cluster.profile.address(1), &[3]).await)
+        .await;
+    cluster.agree(&[1, 3]).await;
+
+    // Both still hear the voter, but it hears no answer: so it sends no snapshot.
+    for address in [cluster.profile.address(1), &sixth] {
+        let (from_region, to_region) = ("eu-central-1".to_owned(), "eu-central-1".to_owned());
+        let link = Some(Link { from_region, to_region, partitioned: true, ..Link::default() });
+        let client = cluster.profile.connect_to(address).await.unwrap();
+        client.send(&SetLinkRequest { link }).await.unwrap();
+    }
+    let change = ChangeVotersRequest { voters: vec![1, 3, 6], ..ChangeVotersRequest::default() };
+    let voter = cluster.client(3).await;
+    eventually("the change is accepted", async || voter.send(&change).await.is_ok()).await;
+    for node in [1, 6] {
+        eventually("it drops the directory", async || {
+            let log = std::fs::read_to_string(cluster.log(node)).unwrap();
+            log.lines().any(|l| l.contains("made anew from its log") && l.contains(r#""g0""#))
+        })
+        .await;
+        cluster.stop(node).await;
+    }
+    cluster.start(1);
+    cluster.start(6);
+    for address in [cluster.profile.address(1), &sixth] {
+        eventually("all three vote", async || settled_at(&cluster, address, &[1, 3, 6]).await)
+            .await;
+    }
+    cluster.kill_nine(3);
+    let at = cluster.client(1).await;
+    eventually("the two write", async || create(&at, "after").await.is_ok()).await;
 }
 
 /// RFC 8410, sections 10.1 and 10.3; and a private half that belongs to neither.

@@ -4,7 +4,10 @@ use prost::Message as _;
 use tidegate_replica::{Continuation, Proof, Records as _};
 
 use super::*;
-use crate::vouching::{Vouched, tests as keys};
+use crate::{
+    divergence::{Examined, Verdict},
+    vouching::{Vouched, tests as keys},
+};
 
 const GROUP: GroupId = GroupId(1);
 const ORIGIN: Origin = Origin::Group { group: GROUP, generation: 0 };
@@ -58,6 +61,13 @@ async fn brings(
     upto: u64,
     proof: &Bytes,
 ) -> bool {
+    sends(driver, from, records, upto, proof);
+    driver.carry_out().await.unwrap();
+    driver.views.load().positions.get(ORIGIN) == upto
+}
+
+/// The driver hears the answer, and has carried out nothing of it yet.
+fn sends(driver: &mut Driver, from: NodeId, records: Vec<Record>, upto: u64, proof: &Bytes) {
     let now = driver.platform.monotonic();
     let merged = Clock::from_iter([(ORIGIN, upto)]);
     let ahead = Message::Digest { merged, published: Clock::default(), digests: Vec::new() };
@@ -76,8 +86,13 @@ async fn brings(
         Ok(()) => driver.hear(now, from, page),
         Err(refused) => driver.take(Input::Refused { from, refused }),
     }
-    driver.carry_out().await.unwrap();
-    driver.views.load().positions.get(ORIGIN) == upto
+}
+
+/// The driver hears a push of one record, whose signature was found good.
+fn pushes(driver: &mut Driver, record: Record) {
+    let (upto, records) = (record.dot.sequence, vec![record]);
+    let frame = Frame { origin: ORIGIN, after: upto - 1, upto, records, trace: None, proof: None };
+    driver.hear(driver.platform.monotonic(), TAKEN, Message::Push { frame, hops: 1 });
 }
 
 #[tokio::test]
@@ -202,7 +217,77 @@ async fn a_damaged_reader_blames_nobody_and_believes_only_voters() {
     let alarms = driver.metrics.alarms.get();
     assert!(!answers(&mut driver, made_up, 2, &second).await, "damage opens no door");
     assert!(!answers(&mut driver, vec![bob.clone()], 2, &second).await);
+    assert_eq!(driver.replica.counters().unvouched, 2);
     assert!(brings(&mut driver, HOME, vec![bob], 2, &second).await);
     assert!(driver.examine(GROUP), "and it knows that it is still damaged");
     assert_eq!((driver.replica.counters().forged, driver.metrics.alarms.get() - alarms), (1, 1));
+}
+
+/// Eve is created at 2 and deleted at 3. A page without her tombstone leads from 1 to 3, but not from 2.
+#[tokio::test]
+async fn a_push_in_the_same_turn_as_a_catch_up_revives_nothing() {
+    let (ada, eve) = (user(1, "ada", "AIDA1"), user(2, "eve", "AIDA2"));
+    let tombstone = Record { value: None, ..user(3, "eve", "") };
+    for (page, position) in [(vec![], 2), (vec![tombstone], 3)] {
+        let mut driver = among_signers().await;
+        driver.replica.believe_writers_and_voters();
+        let proofs = [1, 3].map(|at| vouched(&driver, std::slice::from_ref(&ada), at));
+        assert!(answers(&mut driver, vec![ada.clone()], 1, &proofs[0]).await);
+        sends(&mut driver, TAKEN, page, 3, &proofs[1]);
+        pushes(&mut driver, eve.clone());
+        driver.carry_out().await.unwrap();
+        let lives = driver.store.record(&eve.key).unwrap().is_some_and(|r| r.value.is_some());
+        assert_eq!((driver.views.load().positions.get(ORIGIN), lives), (position, position == 2));
+    }
+}
+
+#[tokio::test]
+async fn a_catch_up_that_pushes_have_overtaken_is_no_forgery() {
+    let mut driver = among_signers().await;
+    let (ada, bob) = (user(1, "ada", "AIDA1"), user(2, "bob", "AIDA2"));
+    let proof = vouched(&driver, std::slice::from_ref(&ada), 1);
+    sends(&mut driver, TAKEN, vec![ada.clone()], 1, &proof);
+    pushes(&mut driver, ada);
+    pushes(&mut driver, bob);
+    driver.carry_out().await.unwrap();
+    assert_eq!((driver.views.load().positions.get(ORIGIN), driver.metrics.alarms.get()), (2, 0));
+}
+
+#[tokio::test]
+async fn a_push_in_the_same_turn_as_a_fetch_does_not_pass_for_the_whole_group() {
+    let mut driver = among_signers().await;
+    let (_gossip, mut queues) = Gossip::new();
+    let (ada, bob) = (user(1, "ada", "AIDA1"), user(2, "bob", "AIDA2"));
+    pushes(&mut driver, ada.clone());
+    driver.carry_out().await.unwrap();
+    pushes(&mut driver, bob.clone());
+    driver.take(Input::FetchAnew(GROUP));
+    let mut ticks = tokio::time::interval(Duration::from_secs(60));
+    assert!(driver.step(&mut queues, &mut ticks).await);
+    assert_eq!(driver.store.position(ORIGIN).unwrap(), 0, "the store claims nothing");
+    assert!(driver.waiting.hollow.contains(&GROUP), "and the view keeps what it has");
+    let proof = vouched(&driver, &[ada.clone(), bob.clone()], 2);
+    assert!(answers(&mut driver, vec![ada, bob], 2, &proof).await);
+    assert!(driver.waiting.hollow.is_empty());
+}
+
+/// Only damage of its own store lets a reader drop a group without a comparison.
+#[tokio::test]
+async fn a_difference_is_the_stores_fault_only_if_it_is_there_at_the_start() {
+    for (at_start, verdict) in [(true, Verdict::Damaged), (false, Verdict::Differs)] {
+        let mut driver = among_signers().await;
+        let ada = user(1, "ada", "AIDA1");
+        let proof = vouched(&driver, std::slice::from_ref(&ada), 1);
+        assert!(answers(&mut driver, vec![ada.clone()], 1, &proof).await);
+        driver.examine_at_start();
+        driver
+            .digests
+            .change(&[tidegate_store::Change { old: Some(ada), new: user(1, "ada", "") }]);
+        if at_start {
+            driver.examine_at_start();
+        }
+        assert!(driver.examine(GROUP));
+        let found = driver.gossip.suspicions.examined(GROUP);
+        assert_eq!(found, Some(Examined { signer: HOME, verdict }));
+    }
 }

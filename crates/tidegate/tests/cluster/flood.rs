@@ -1,0 +1,71 @@
+//! A heavy load for the long forms of the crash tests: with `TIDEGATE_FLOOD=256`, so many writers put one policy again and again.
+//!
+//! Only such a load makes large blocks and ends epochs, so only it lets a crash hit the merge of an index. Use a release build.
+
+use std::{
+    collections::BTreeSet,
+    sync::{Arc, Mutex},
+    time::Duration,
+};
+
+use tokio::task::JoinSet;
+
+use crate::{
+    audit,
+    harness::{Cluster, create, eventually, put_policy},
+};
+
+/// Writes before the first crash. An epoch of the trail ends after 16,384 events at most.
+const WRITES_MIN: usize = 20_000;
+
+/// The writers. There are none without `TIDEGATE_FLOOD`.
+pub(crate) struct Flood {
+    acknowledged: Arc<Mutex<BTreeSet<String>>>,
+    _tasks: JoinSet<()>,
+}
+
+impl Flood {
+    /// Starts the writers at one node, and waits until an epoch has ended. `name` has letters and digits only.
+    pub(crate) async fn start(cluster: &Cluster, node: u64, name: &str) -> Self {
+        let writers: usize = std::env::var("TIDEGATE_FLOOD").map_or(0, |n| n.parse().unwrap());
+        let (acknowledged, mut tasks) = (Arc::<Mutex<BTreeSet<String>>>::default(), JoinSet::new());
+        if writers == 0 {
+            return Self { acknowledged, _tasks: tasks };
+        }
+        let client = cluster.client(node).await;
+        eventually("the user is made", async || create(&client, name).await.is_ok()).await;
+        for writer in 0..writers {
+            let (client, name) = (cluster.client(node).await, name.to_owned());
+            let acknowledged = Arc::clone(&acknowledged);
+            tasks.spawn(async move {
+                for n in 0u64.. {
+                    let document = format!(
+                        r#"{{"Version":"2012-10-17","Statement":{{"Sid":"{name}w{writer}n{n}","Effect":"Deny","Action":"s3:*","Resource":"*"}}}}"#
+                    );
+                    if put_policy(&client, &name, &document).await.is_ok() {
+                        acknowledged.lock().unwrap().insert(document);
+                    } else {
+                        tokio::time::sleep(Duration::from_millis(200)).await;
+                    }
+                }
+            });
+        }
+        let count = || acknowledged.lock().unwrap().len();
+        eventually("an epoch has ended", async || count() >= WRITES_MIN).await;
+        Self { acknowledged, _tasks: tasks }
+    }
+
+    /// The policy documents whose writes were acknowledged until now. No two are equal.
+    pub(crate) fn acknowledged(&self) -> BTreeSet<String> {
+        self.acknowledged.lock().unwrap().clone()
+    }
+}
+
+/// Waits until a search at a node finds the record of each of these writes.
+pub(crate) async fn has_all(cluster: &Cluster, node: u64, documents: &BTreeSet<String>) {
+    if !documents.is_empty() {
+        let member = "/requestParameters/policyDocument";
+        audit::has_each(cluster, node, "PutUserPolicy", member, documents).await;
+        println!("n{node} finds the records of all {} writes of the flood", documents.len());
+    }
+}
