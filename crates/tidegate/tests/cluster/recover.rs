@@ -277,30 +277,34 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
         .await;
     cluster.agree(&[1, 3]).await;
 
-    // Both still hear the voter, but it hears no answer: so it sends no snapshot.
-    for address in [cluster.profile.address(1), &sixth] {
-        let (from_region, to_region) = ("eu-central-1".to_owned(), "eu-central-1".to_owned());
-        let link = Some(Link { from_region, to_region, partitioned: true, ..Link::default() });
-        let client = cluster.profile.connect_to(address).await.unwrap();
-        client.send(&SetLinkRequest { link }).await.unwrap();
-    }
-    let change = ChangeVotersRequest { voters: vec![1, 3, 6], ..ChangeVotersRequest::default() };
+    // The voter's snapshot can't reach them. They hear of the change from the other regions.
     let voter = cluster.client(3).await;
+    let cut = async |partitioned| {
+        let (from_region, to_region) = ("eu-central-1".to_owned(), "eu-central-1".to_owned());
+        let link = Some(Link { from_region, to_region, partitioned, ..Link::default() });
+        voter.send(&SetLinkRequest { link }).await.unwrap();
+    };
+    cut(true).await;
+    let change = ChangeVotersRequest { voters: vec![1, 3, 6], ..ChangeVotersRequest::default() };
     eventually("the change is accepted", async || voter.send(&change).await.is_ok()).await;
+    let drops = |cluster: &Cluster, node| {
+        let log = std::fs::read_to_string(cluster.log(node)).unwrap();
+        log.lines()
+            .filter(|l| l.contains("made anew from its log") && l.contains(r#""g0""#))
+            .count()
+    };
     for node in [1, 6] {
-        eventually("it drops the directory", async || {
-            let log = std::fs::read_to_string(cluster.log(node)).unwrap();
-            log.lines().any(|l| l.contains("made anew from its log") && l.contains(r#""g0""#))
-        })
-        .await;
+        eventually("it drops the directory", async || drops(&cluster, node) > 0).await;
         cluster.stop(node).await;
     }
+    cut(false).await;
     cluster.start(1);
     cluster.start(6);
     for address in [cluster.profile.address(1), &sixth] {
         eventually("all three vote", async || settled_at(&cluster, address, &[1, 3, 6]).await)
             .await;
     }
+    assert!(drops(&cluster, 1) > 1 && drops(&cluster, 6) > 1, "gossip brought it again");
     cluster.kill_nine(3);
     let at = cluster.client(1).await;
     eventually("the two write", async || create(&at, "after").await.is_ok()).await;

@@ -198,7 +198,7 @@ async fn a_made_up_tombstone_beside_a_genuine_state_is_not_kept() {
     );
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_damaged_reader_blames_nobody_and_believes_only_voters() {
     let mut driver = among_signers().await;
     let (ada, bob) = (user(1, "ada", "AIDA1"), user(2, "bob", "AIDA2"));
