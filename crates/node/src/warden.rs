@@ -223,17 +223,19 @@ impl Warden {
         self.core.peers.set(&places);
         let own = members.first().map(|m| m.voter_of.clone()).unwrap_or_default();
         let before = self.known.lock().as_ref().map(|(_, _, ended)| ended.clone());
-        if before.unwrap_or_default() != ended {
+        let has_ended = before.unwrap_or_default() != ended;
+        if has_ended {
             self.core.gossip.tell(Input::Ended(ended)).await;
-            if has_too_much(&self.core, &self.store)? {
-                self.core.peers.suspect();
-            }
         }
-        let left_early = self.leave(&view, &own).await?;
-        self.core.gossip.hand_over(own.clone()).await;
-        for (origin, stands) in left_early {
+        // Before the hand-over: a push behind it must find the gap, or it would be stored across it.
+        for (origin, stands) in self.leave(&view, &own).await? {
             tracing::warn!(%origin, stands, "a group was left before its log had brought what gossip had; it is fetched anew");
             self.core.gossip.tell(Input::LeftEarly { origin, stands }).await;
+        }
+        self.core.gossip.hand_over(own.clone()).await;
+        // Behind the hand-over: the driver has now stored all that it took before it knew of the end.
+        if has_ended && has_too_much(&self.core, &self.store)? {
+            self.core.peers.suspect();
         }
         self.core.gossip.tell(Input::Members(members.clone())).await;
         for group in own {

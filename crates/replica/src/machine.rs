@@ -141,6 +141,8 @@ pub struct Replica {
     now: Duration,
     /// Origins of which an unverified state is half in the store: nothing of them is taken until the node starts anew.
     stuck: BTreeSet<Origin>,
+    /// Origins of groups of which a catch-up has stored records ahead of the clock. A push would publish those, so pushes wait.
+    spilled: BTreeSet<Origin>,
     /// Sources whose answer about an origin was refused a moment ago, and when.
     failed: BTreeMap<(Origin, NodeId), Duration>,
     /// Everything merged, durable or not.
@@ -187,6 +189,7 @@ impl Replica {
             incarnations: incarnations::of_clock(&clock),
             now: Duration::ZERO,
             stuck: BTreeSet::new(),
+            spilled: BTreeSet::new(),
             failed: BTreeMap::new(),
             merged: clock.clone(),
             durable: clock.clone(),
@@ -246,6 +249,7 @@ impl Replica {
         };
         self.pulls.retain(foreign);
         self.early.retain(foreign);
+        self.spilled.retain(foreign);
     }
 
     /// The digests of the state that the store had at the start: so that peers can be told from the first moment whether theirs is the same.

@@ -189,6 +189,7 @@ impl Replica {
             // Nothing vouches for these pages yet, and a later frame would publish them.
             Step::Spill(..) if !self.is_first_hand(from, origin) => self.pulls.abandon(origin),
             Step::Spill(staged, question) => {
+                self.spilled.extend(origin.group().map(|_| origin));
                 self.merge(Incoming::new(from, origin, staged.records), records);
                 if let Some(question) = question {
                     self.ask(question);
@@ -236,6 +237,7 @@ impl Replica {
 
     /// Merges the end of a catch-up.
     pub(super) fn take_state(&mut self, incoming: Incoming, records: &dyn Records) {
+        self.spilled.remove(&incoming.origin);
         self.counters.whole_states += u64::from(incoming.replaces.is_some());
         self.merge(incoming, records);
     }

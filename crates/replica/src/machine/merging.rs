@@ -56,7 +56,7 @@ impl Replica {
         if frame.upto <= have || !self.takes(origin, frame.upto) {
             return;
         }
-        if frame.after <= have {
+        if frame.after <= have && !self.spilled.contains(&origin) {
             self.merge_frame(from, frame, records);
             self.merge_early(origin, records);
         } else {
@@ -86,7 +86,9 @@ impl Replica {
 
     /// Merges what waited for `origin` to come this far.
     pub(super) fn merge_early(&mut self, origin: Origin, records: &dyn Records) {
-        while let Some((from, frame)) = self.early.next(origin, self.merged.get(origin)) {
+        while !self.spilled.contains(&origin)
+            && let Some((from, frame)) = self.early.next(origin, self.merged.get(origin))
+        {
             self.merge_frame(from, frame, records);
         }
     }

@@ -133,7 +133,7 @@ impl Replica {
             }
             return;
         }
-        let moves = upto > self.merged.get(origin);
+        let moves = upto > self.merged.get(origin) && self.takes(origin, upto);
         if moves {
             let incoming = Incoming::new(from, origin, writes);
             let (upto, proof) = (Some(upto), Some(proof));

@@ -92,6 +92,34 @@ fn a_node_that_believes_no_source_asks_each_once_and_then_waits() {
 }
 
 #[test]
+fn no_push_publishes_the_part_of_a_catch_up_that_went_to_the_store() {
+    let mut rig = Rig::new();
+    let nonce = nonce(&rig.hear(HOME, ahead(9)));
+    let mut large = frame(FOREIGN, 0, 5);
+    let value = bytes::Bytes::from(vec![0; 64 << 20]);
+    large.records.iter_mut().for_each(|record| record.value = Some(value.clone()));
+    let next = crate::Continuation::Follows;
+    let page = Message::PullReply { nonce, answer: 1, frame: large, cut: 9, next, replaces: false };
+    assert!(matches!(merges(&rig.hear(HOME, page))[..], [batch] if !batch.publish));
+    for (after, upto) in [(0, 1), (9, 10)] {
+        let push = Message::Push { frame: frame(FOREIGN, after, upto), hops: 1 };
+        assert_eq!(merges(&rig.hear(NEIGHBOUR, push)).len(), 0, "it waits for the end");
+    }
+    let _end = rig.hear(HOME, reply(nonce, 5, 9));
+    assert_eq!(rig.replica.merged_clock().get(FOREIGN), 10);
+}
+
+#[test]
+fn a_catch_up_past_the_end_of_its_generation_is_not_merged() {
+    let mut rig = Rig::new();
+    let nonce = nonce(&rig.hear(HOME, ahead(3)));
+    let state = check(&rig.hear(HOME, vouched(nonce, 3)));
+    rig.replica.set_ended([(FOREIGN.group().unwrap(), vec![2])].into());
+    rig.replica.checked(rig.now, state, true, &rig.store);
+    assert_eq!(merges(&rig.outputs()).len(), 0);
+}
+
+#[test]
 fn what_the_driver_refused_is_told_and_asked_for_elsewhere() {
     let mut rig = Rig::new();
     let _asked = rig.hear(NEIGHBOUR, ahead(3));
