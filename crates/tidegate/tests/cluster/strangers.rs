@@ -192,10 +192,16 @@ async fn connections_that_say_nothing_keep_no_node_out() {
         eventually("it writes", async || create(&back, name).await.is_ok()).await;
         begun.elapsed()
     };
-    let peace = again("ada").await;
-    let _idle: Vec<_> = ports.iter().map(|port| flood(port, 3 * PLACES)).collect();
+    // A node whose peers remember a recent run waits 1.5 s to see if that run goes on. Both restarts must include this wait.
+    again("first").await;
     tokio::time::sleep(Duration::from_secs(1)).await;
+    let peace = again("ada").await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    // A silent connection is dropped after 5 s anyway. So the flood begins only now: else that alone would nearly meet the bound.
+    let _idle: Vec<_> = ports.iter().map(|port| flood(port, 3 * PLACES)).collect();
+    tokio::time::sleep(Duration::from_millis(100)).await;
     let flooded = again("bob").await;
+    println!("it writes again after {flooded:.2?}, and after {peace:.2?} in peace");
     assert!(flooded < peace + Duration::from_secs(2), "{flooded:?}, and {peace:?} in peace");
 }
 
