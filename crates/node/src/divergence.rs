@@ -38,7 +38,7 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 const LOOKS_MAX: u32 = 40;
 /// Looks that a fetch has until it is begun anew.
 const FETCH_LOOKS: u32 = 20;
-/// A damaged reader that has moved on before this many looks, and could compare in none, fetches the group without a comparison.
+/// A damaged reader fetches its group after this many looks that found a new position and could not compare.
 const RESTLESS_LOOKS: u32 = 6;
 /// How often the digests are taken until nothing was written meanwhile.
 const TRIES: u32 = 5;
@@ -61,14 +61,14 @@ pub(crate) struct Examined {
     pub(crate) verdict: Verdict,
 }
 
-/// What such a check has found.
+/// Says if a reader's state has the signed hash, and since when it has not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
-    /// The two are equal.
+    /// The state has the signed hash.
     Intact,
-    /// They began to differ while this node ran. The signer may be the damaged one.
+    /// The hashes began to differ while this node ran. The signer may be the damaged one.
     Differs,
-    /// They have differed since this node read its store.
+    /// The hashes have differed since this node read its store.
     Damaged,
 }
 
@@ -87,7 +87,7 @@ impl Suspicions {
         self.told.notify_one();
     }
 
-    /// Notes what the last check of a group has found.
+    /// Stores the result of a group's check. `None`: the group could not be checked.
     pub(crate) fn note(&self, group: GroupId, found: Option<Examined>) {
         let mut examined = self.examined.lock();
         let _before = match found {
@@ -96,7 +96,7 @@ impl Suspicions {
         };
     }
 
-    /// What that was.
+    /// Gives the result of a group's last check.
     pub(crate) fn examined(&self, group: GroupId) -> Option<Examined> {
         self.examined.lock().get(&group).copied()
     }
@@ -307,7 +307,8 @@ impl Watched {
     }
 }
 
-/// The accounts that differ. Where no comparison is possible, a signature may still say that none does, or that some must.
+/// Gives the accounts that differ. If the comparison fails, the signed hash decides: an intact reader has none,
+/// and a damaged one starts a fetch after [`RESTLESS_LOOKS`].
 async fn differing(
     core: &Core,
     group: GroupId,

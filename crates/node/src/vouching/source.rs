@@ -44,7 +44,7 @@ fn head(store: &NodeStore, origin: Origin, group: GroupId, position: u64) -> Opt
 }
 
 impl Vouched<'_> {
-    /// Who signed the stored state of a group, and the hash that it signed. `None`: nobody did, or the group is being recovered.
+    /// Gives the signer and the signed hash of a group's stored position. `None`: the store has no proof for it, or a recovery runs.
     pub(crate) fn signed_state(&self, group: GroupId) -> Option<(NodeId, Bytes)> {
         let view = self.vouching.views.load();
         let beside = self.vouching.beside.get();

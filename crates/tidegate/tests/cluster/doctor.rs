@@ -143,7 +143,7 @@ async fn an_account_that_differs_is_fenced_at_that_node_alone_and_mended() {
     assert_eq!(reason(&profile.connect(4).await.unwrap()).await, "", "others go on");
 }
 
-/// Whether a node shows `ada` as she was created.
+/// True if a node lists `ada` with her original path, which `corrupt` changes.
 async fn has_ada_right(profile: &Profile, node: u64) -> bool {
     let Some(client) = profile.connect(node).await else { return false };
     let page: Result<ListUsersResponse, _> =
