@@ -7,6 +7,7 @@ use prost::Message;
 use tidegate_client::Client;
 use tidegate_model::{Key, record::User};
 use tidegate_proto::{
+    cluster::v1::{Link, SetLinkRequest},
     iam::v1::{CreateAccountRequest, CreateAccountResponse, ListUsersRequest, ListUsersResponse},
     membership::v1::{TransferLeaderRequest, TransferLeaderResponse},
 };
@@ -151,6 +152,18 @@ async fn has_ada_right(profile: &Profile, node: u64) -> bool {
     page.is_ok_and(|page| page.users.iter().any(|u| u.user_name == "ada" && u.path == "/"))
 }
 
+/// Delays the voters' messages to node 4 by 10 to 400 ms. On loopback a reader keeps pace with any load, and can always compare.
+async fn delay_unevenly(cluster: &Cluster) {
+    let millis = |n: i32| Some(prost_types::Duration { seconds: 0, nanos: n * 1_000_000 });
+    let (from_region, to_region) = ("eu-central-1".to_owned(), "us-east-1".to_owned());
+    let (delay, delay_max) = (millis(10), millis(400));
+    let link = Some(Link { from_region, to_region, delay, delay_max, ..Link::default() });
+    let request = SetLinkRequest { link };
+    for node in [1, 2, 3] {
+        cluster.client(node).await.send(&request).await.unwrap();
+    }
+}
+
 /// Digests are compared at equal positions. A damaged reader that is behind, or whose group never rests, may not get to any.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_damaged_reader_is_mended_when_it_is_behind_and_when_its_group_never_rests() {
@@ -177,6 +190,7 @@ async fn a_damaged_reader_is_mended_when_it_is_behind_and_when_its_group_never_r
 
     cluster.kill_nine(4);
     corrupt(&store, account, "ada");
+    delay_unevenly(&cluster).await;
     let mut writers = tokio::task::JoinSet::new();
     for _writer in 0..4 {
         let home = home.clone();
