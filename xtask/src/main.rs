@@ -1,18 +1,22 @@
-//! The commands of the house: `cargo xtask verify` checks everything and writes nothing, `fix` writes, `tidy` checks the conventions.
+//! Development tasks: the test tiers beyond `cargo test`, repository checks and code generation.
 
 mod catalogue;
 mod generate;
+mod runner;
 mod tidy;
-mod verify;
+mod tiers;
 
 use std::{
+    env,
     path::{Path, PathBuf},
     process::ExitCode,
 };
 
 use clap::{Parser, Subcommand};
 
-/// The commands of the house.
+use crate::runner::{Runner, Step};
+
+/// Development tasks for Tidegate. With the CI variable set, a skipped step is a failure.
 #[derive(Debug, Parser)]
 #[command(name = "xtask", bin_name = "cargo xtask")]
 struct Cli {
@@ -22,26 +26,32 @@ struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    /// Checks everything: format, lints, conventions, dependencies, protocol files, all tests. Writes nothing.
-    Verify {
-        /// A checker that is not installed is an error, not a note.
-        #[arg(long)]
-        strict: bool,
+    /// Run the checks that take seconds: conventions, formatting and dependencies
+    Check,
+    /// Run the integration tier: `check`, clippy, cluster tests, real clients and the docs
+    Integration {
+        /// Run only these steps
+        steps: Vec<String>,
     },
-    /// Formats, and applies what the lints can mend by themselves.
+    /// Run the release checks: advisories, timing, floods, long simulations and benchmarks
+    ReleaseChecks {
+        /// Run only these steps
+        steps: Vec<String>,
+    },
+    /// Apply automatic lint fixes and format the code
     Fix,
-    /// Checks the conventions that no compiler knows.
+    /// Check the repository's conventions
     Tidy,
-    /// Generates the Rust code of the protocol files (`proto/`) into `crates/proto`.
+    /// Generate `crates/proto` from the files in `proto/`
     Generate,
-    /// Packs the service authorization reference (one JSON object a line, a service each) into the file that the policy crate embeds.
+    /// Pack the service authorization reference into the file that the policy crate embeds
     Catalogue {
-        /// The reference.
+        /// The reference, with one JSON object per line and service
         source: PathBuf,
     },
 }
 
-/// The workspace's folder.
+/// Returns the workspace root.
 fn root() -> PathBuf {
     let here = Path::new(env!("CARGO_MANIFEST_DIR"));
     here.parent().unwrap_or(here).to_path_buf()
@@ -49,12 +59,20 @@ fn root() -> PathBuf {
 
 fn main() -> ExitCode {
     let root = root();
-    let done = match Cli::parse().command {
-        Command::Verify { strict } => verify::verify(&root, strict),
-        Command::Fix => verify::fix(&root),
+    let deny_skips = env::var_os("CI").is_some_and(|value| !value.is_empty());
+    let run = |lists: &[&[Step]], only: &[String], fail_fast| {
+        let steps: Vec<&Step> = lists.iter().copied().flatten().collect();
+        Runner { root: &root, fail_fast, deny_skips }.run(&steps, only)
+    };
+    let success = match Cli::parse().command {
+        Command::Check => run(&[tiers::QUICK], &[], true),
+        Command::Integration { steps } => run(&[tiers::QUICK, tiers::INTEGRATION], &steps, true),
+        // These take hours, so one run should report every failure.
+        Command::ReleaseChecks { steps } => run(&[tiers::RELEASE], &steps, false),
+        Command::Fix => run(&[tiers::FIX], &[], true),
         Command::Tidy => tidy::report(&root),
         Command::Generate => generate::generate(&root),
         Command::Catalogue { source } => catalogue::pack(&root, &source),
     };
-    if done { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+    if success { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }

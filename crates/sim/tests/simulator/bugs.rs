@@ -1,8 +1,6 @@
 //! Each deliberate bug of the pure world is found within so many seeds, and each invariant is what finds its bug: without it the bug
 //! passes it by.
 
-#![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
-
 use std::path::Path;
 
 use tidegate_sim::{

@@ -1,8 +1,6 @@
 //! Runs of the simulator as a program: the same seed gives the same bytes, seeds keep the promises, and a system that is broken on
 //! purpose is found out.
 
-#![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
-
 use std::process::{Command, Output};
 
 /// Seeds that once broke a promise. 2: a write that was acknowledged at its second try had the revision of the repetition.
@@ -44,6 +42,14 @@ fn seeds_keep_the_promises() {
 }
 
 #[test]
+#[ignore = "integration tier"]
+fn fifty_seeds_satisfy_the_consistency_guarantees() {
+    let [output] =
+        side_by_side([&["--world", "nodes", "--seeds", "0..50", "--seconds", "60", "--jobs", "2"]]);
+    assert!(output.status.success(), "{}", text(&output));
+}
+
+#[test]
 fn mistakes_of_operators_lose_nothing_or_are_named() {
     let of = |scenario, seeds| ["--shrink", "0", "--scenario", scenario, "--seeds", seeds];
     // In seed 6 a leader that was cut off meets followers that have forgotten.
@@ -68,7 +74,7 @@ fn a_hostile_peer_sends_every_message_and_gains_nothing() {
     ]]);
     let said = text(&output);
     assert!(output.status.success(), "{said}");
-    let protocol = include_str!("../../../proto/tidegate/peer/v1/peer.proto");
+    let protocol = include_str!("../../../../proto/tidegate/peer/v1/peer.proto");
     for (call, _) in
         protocol.lines().filter_map(|line| line.trim().strip_prefix("rpc ")?.split_once('('))
     {

@@ -1,7 +1,5 @@
 //! The pure world as the gate runs it: seeds keep what must hold, every fault and every invariant has its turn, and a seed is a run.
 
-#![expect(clippy::unwrap_used, reason = "what fails here fails the test")]
-
 use std::process::Command;
 
 use tidegate_sim::pure::{

@@ -1,0 +1,174 @@
+//! The steps of the integration tier and the release checks. CONTRIBUTING.md explains the tiers.
+//!
+//! Cargo commands use `--workspace` even for a single target. With `--package`, Cargo selects
+//! different features and compiles the dependencies again.
+
+use crate::runner::{Requirement, Step};
+
+const CARGO_DENY: Requirement =
+    Requirement { description: "cargo-deny", probe: "cargo deny --version" };
+const TEST_TOOLS: Requirement = Requirement {
+    description: "the pinned test tools (run tests/install-tools)",
+    probe: "tests/install-tools --check",
+};
+const LOOP_DEVICES: Requirement = Requirement {
+    description: "root, loop devices and mkfs.ext4",
+    probe: "[ $(id -u) = 0 ] && losetup --find && command -v mkfs.ext4",
+};
+
+/// Checks that take seconds and compile nothing.
+pub(crate) const QUICK: &[Step] = &[
+    Step { name: "tidy", script: "cargo xtask tidy", requires: &[] },
+    Step { name: "rustfmt", script: "cargo fmt --all --check", requires: &[] },
+    Step {
+        name: "dependencies",
+        script: "cargo deny --locked check --hide-inclusion-graph bans licenses sources",
+        requires: &[CARGO_DENY],
+    },
+    Step {
+        name: "buf",
+        script: "tests/python/node_modules/.bin/buf lint",
+        requires: &[TEST_TOOLS],
+    },
+    Step {
+        name: "ruff",
+        script: "cd tests/python; ruff format --check --quiet .; ruff check --quiet .",
+        requires: &[TEST_TOOLS],
+    },
+];
+
+/// The rest of the integration tier. It reuses the build of `cargo test --workspace`.
+pub(crate) const INTEGRATION: &[Step] = &[
+    Step {
+        name: "clippy",
+        script: "cargo clippy --workspace --all-targets --quiet -- -D warnings",
+        requires: &[],
+    },
+    Step {
+        name: "cluster-and-seeds",
+        // Each test runs five processes that mostly wait, so use more threads than cores.
+        script: "cargo test --workspace --tests -- --ignored --test-threads=4 \
+                 --skip release:: --skip privileged::",
+        requires: &[],
+    },
+    Step {
+        name: "disk-faults",
+        script: "cargo test --workspace --test cluster -- --ignored --test-threads=2 \
+                 --skip release:: privileged::",
+        requires: &[LOOP_DEVICES],
+    },
+    Step {
+        name: "python",
+        script: "cargo test --workspace --no-run --quiet
+                 cd tests/python
+                 TIDEGATE=$TARGET/debug/tidegate pytest -n 3 --dist loadfile",
+        requires: &[TEST_TOOLS],
+    },
+];
+
+/// Checks that measure time, take hours or need network access.
+pub(crate) const RELEASE: &[Step] = &[
+    Step {
+        name: "advisories",
+        script: "cargo deny --locked check advisories",
+        requires: &[
+            CARGO_DENY,
+            Requirement {
+                description: "network access to the RustSec advisory database",
+                probe: "cargo deny fetch db",
+            },
+        ],
+    },
+    Step {
+        name: "property-tests",
+        script: r#"export PROPTEST_RNG_SEED=$RANDOM$RANDOM
+                   echo "PROPTEST_RNG_SEED=$PROPTEST_RNG_SEED"
+                   cargo test --workspace --tests"#,
+        requires: &[],
+    },
+    Step {
+        name: "timing",
+        script: "cargo test --release --workspace --tests --no-fail-fast -- --ignored \
+                 --test-threads=1 --nocapture --skip privileged:: release::",
+        requires: &[],
+    },
+    Step {
+        name: "disk-faults",
+        script: "cargo test --release --workspace --test cluster -- --ignored \
+                 --test-threads=1 privileged::",
+        requires: &[LOOP_DEVICES],
+    },
+    Step {
+        name: "python",
+        script: "cargo build --release --workspace
+                 cd tests/python
+                 TIDEGATE=$TARGET/release/tidegate pytest -s release",
+        requires: &[TEST_TOOLS],
+    },
+    Step {
+        name: "terraform",
+        script: "cargo build --release --workspace
+                 TIDEGATE=$TARGET/release/tidegate tests/terraform/all",
+        requires: &[
+            TEST_TOOLS,
+            Requirement { description: "Terraform", probe: "terraform version" },
+        ],
+    },
+    Step {
+        name: "auditors",
+        script: "cargo build --release --workspace
+                 TIDEGATE=$TARGET/release/tidegate tests/auditors/run",
+        requires: &[TEST_TOOLS],
+    },
+    Step {
+        name: "audit-log-tools",
+        script: "cargo build --release --workspace
+                 TIDEGATE=$TARGET/release/tidegate tests/auditors/run trail",
+        requires: &[
+            TEST_TOOLS,
+            Requirement {
+                description: "SIGMA_RULES, the path of SigmaHQ's rules/cloud/aws/cloudtrail",
+                probe: r#"[ -d "$SIGMA_RULES" ]"#,
+            },
+        ],
+    },
+    Step {
+        name: "seeds",
+        script: r#"sim() { cargo run --profile seeds --package tidegate-sim -- --jobs 2 "$@"; }
+                   sim --world pure --seeds 0..100000 --everything
+                   sim --world nodes --seeds 0..2000 --seconds 300 --everything
+                   for name in mistakes most-stores-lost hostile-peer password-guessing; do
+                     sim --scenario crates/sim/scenarios/$name.toml --seeds 0..500
+                   done"#,
+        requires: &[],
+    },
+    Step {
+        name: "benchmarks",
+        script: "cargo build --release --workspace
+                 for name in grpc aws propagation urgent backup memory audit; do
+                   $TARGET/release/bench $name
+                 done
+                 cargo bench --workspace --bench '*'",
+        requires: &[],
+    },
+    Step {
+        name: "write-benchmark",
+        script: "cargo build --release --workspace; $TARGET/release/bench writes",
+        requires: &[Requirement { description: "etcd", probe: "etcd --version" }],
+    },
+];
+
+/// The steps of `cargo xtask fix`.
+pub(crate) const FIX: &[Step] = &[
+    Step {
+        name: "clippy",
+        script: "cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged",
+        requires: &[],
+    },
+    Step { name: "rustfmt", script: "cargo fmt --all", requires: &[] },
+    Step {
+        name: "ruff",
+        script: "cd tests/python; ruff check --fix .; ruff format .",
+        requires: &[TEST_TOOLS],
+    },
+];
