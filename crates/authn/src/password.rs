@@ -1,14 +1,20 @@
-//! Passwords as they are stored: Argon2id, with OWASP's least memory and passes.
-//!
-//! `argon2-rust` takes half the time of the crate `argon2`, so a node checks twice as many tries under a
-//! flood. It is young and has no audit: its version is fixed, and a test compares the two.
+//! Password hashing with Argon2id, using OWASP's minimum parameters.
 
-use argon2_rust::{Algorithm, Argon2, Error, Params, Version, params::Memory};
+use core::fmt::Display;
+
+use argon2::{
+    ARGON2ID_IDENT, Algorithm, Argon2, Block, Params, PasswordHash, Version,
+    password_hash::{Output, ParamsString, Salt, SaltString},
+};
+use zeroize::Zeroizing;
 
 use crate::Secret;
 
-/// OWASP's floor for two passes. No stored hash may ask for more.
-const COST: Params = Params::builder().memory(Memory::mib(19)).passes(2).lanes(1).build_or_panic();
+/// Memory per hash. Callers bound total memory by limiting the number of concurrent hashes.
+const MEMORY_KIB: u32 = 19 << 10;
+const PASSES: u32 = 2;
+const LANES: u32 = 1;
+const VERSION: Version = Version::V0x13;
 
 /// A password that can't be hashed or checked.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -21,45 +27,104 @@ pub enum PasswordError {
     Wrong,
 }
 
-/// The hash of a password, in the form that names its own parameters. Takes tens of milliseconds: call it where waiting is allowed.
-/// `salt` must be drawn at random.
-pub fn hash_password(password: &Secret, salt: &[u8; 16]) -> Result<String, PasswordError> {
-    Argon2::new(Algorithm::Argon2id, Version::V0x13, COST)
-        .hash_encoded(password.expose().as_bytes(), salt)
-        .map_err(|error| PasswordError::Hash(error.to_string()))
+fn hash_error(error: impl Display) -> PasswordError {
+    PasswordError::Hash(error.to_string())
 }
 
-/// Checks a password against a hash, in constant time. Takes as long as hashing it.
+/// Runs Argon2id in a buffer that is wiped afterwards. `argon2` does not wipe the buffers that it
+/// allocates itself, and their contents would allow cheap guessing of the password.
+fn derive(password: &Secret, salt: &[u8], params: Params) -> Result<Output, PasswordError> {
+    let mut memory = Zeroizing::new(vec![Block::new(); params.block_count()].into_boxed_slice());
+    let mut output = [0; Params::DEFAULT_OUTPUT_LEN];
+    Argon2::new(Algorithm::Argon2id, VERSION, params)
+        .hash_password_into_with_memory(password.expose().as_bytes(), salt, &mut output, &mut memory)
+        .map_err(hash_error)?;
+    Output::new(&output).map_err(hash_error)
+}
+
+/// Hashes a password and returns a PHC string. `salt` must be random.
+///
+/// Blocks for tens of milliseconds.
+pub fn hash_password(password: &Secret, salt: &[u8; 16]) -> Result<String, PasswordError> {
+    let params = Params::new(MEMORY_KIB, PASSES, LANES, None).map_err(hash_error)?;
+    let encoded_salt = SaltString::encode_b64(salt).map_err(hash_error)?;
+    let hash = PasswordHash {
+        algorithm: ARGON2ID_IDENT,
+        version: Some(VERSION.into()),
+        params: ParamsString::try_from(&params).map_err(hash_error)?,
+        salt: Some(encoded_salt.as_salt()),
+        hash: Some(derive(password, salt, params)?),
+    };
+    Ok(hash.to_string())
+}
+
+/// Verifies a password against a PHC string in constant time. Blocks as long as hashing does.
+///
+/// A hash that costs more than those of [`hash_password`] is rejected before any work is done.
 pub fn verify_password(password: &Secret, hash: &str) -> Result<(), PasswordError> {
-    Argon2::verify_encoded_bounded(hash, password.expose().as_bytes(), Algorithm::Argon2id, &COST)
-        .map_err(|error| match error {
-            Error::VerifyMismatch => PasswordError::Wrong,
-            other => PasswordError::Hash(other.to_string()),
-        })
+    let stored = PasswordHash::new(hash).map_err(hash_error)?;
+    if stored.algorithm != ARGON2ID_IDENT || stored.version != Some(VERSION.into()) {
+        return Err(hash_error("the stored hash is not Argon2id version 19"));
+    }
+    // `Params::try_from` multiplies `p` without checking for overflow, so check the limits first.
+    for (name, limit) in [("m", MEMORY_KIB), ("t", PASSES), ("p", LANES)] {
+        let mut values = stored.params.iter().filter(|(key, _)| key.as_str() == name);
+        if !values.all(|(_, value)| value.decimal().is_ok_and(|value| value <= limit)) {
+            return Err(hash_error(format!("parameter `{name}` must be at most {limit}")));
+        }
+    }
+    let params = Params::try_from(&stored).map_err(hash_error)?;
+    let (Some(salt), Some(expected)) = (stored.salt, stored.hash) else {
+        return Err(hash_error("the stored hash is incomplete"));
+    };
+    let mut buffer = [0; Salt::MAX_LENGTH];
+    let salt = salt.decode_b64(&mut buffer).map_err(hash_error)?;
+    // `Output` compares in constant time.
+    if derive(password, salt, params)? == expected { Ok(()) } else { Err(PasswordError::Wrong) }
 }
 
 #[cfg(test)]
 mod tests {
-    use argon2::{PasswordHasher as _, password_hash::SaltString};
-
     use super::*;
 
+    /// The expected values come from an independent implementation, OpenSSL's.
     #[test]
-    fn another_implementation_gives_the_same_hashes() {
-        for length in [0, 1, 8, 31, 32, 33, 64, 128] {
-            let (password, salt) = ("ü".repeat(usize::from(length)), [length; 16]);
-            let encoded = SaltString::encode_b64(&salt).unwrap();
-            let theirs =
-                argon2::Argon2::default().hash_password(password.as_bytes(), &encoded).unwrap();
-            assert_eq!(hash_password(&Secret::new(password), &salt), Ok(theirs.to_string()));
+    fn hashes_match_known_answers() {
+        for (length, salt_and_hash) in [
+            (0, "AAAAAAAAAAAAAAAAAAAAAA$+DMg0Hsxx2CZGOKL/waFFg82zXwGXdCIU5N1SN6XKPQ"),
+            (1, "AQEBAQEBAQEBAQEBAQEBAQ$nILqPeHt4bRhFKvxHG9X3vZapY2vriQk41dGqyAieGI"),
+            (8, "CAgICAgICAgICAgICAgICA$MWnn7aIcMxU5FSrVznoIDyIQIVd5brn78uAE/bngaZY"),
+            (31, "Hx8fHx8fHx8fHx8fHx8fHw$xiVeU2/sneMa1+HOlBAcFMvmNRZV/ISKbTjssOBPjX0"),
+            (32, "ICAgICAgICAgICAgICAgIA$b2X9ghPKbn6lI//++UqUxjJfF+kcS048FPjD3RXjc/E"),
+            (33, "ISEhISEhISEhISEhISEhIQ$MV40tO1FMoDafI/y7PHhPpezeTYE8B8cY6crTLQfQJE"),
+            (64, "QEBAQEBAQEBAQEBAQEBAQA$76bo0q97Y5jUCc6+ibX8CvEHiAvmEKNhHfN8wbudD7s"),
+            (128, "gICAgICAgICAgICAgICAgA$XkQ7pvR984y5cQzK9N4amkrS7vNo4KkzlsqIMNCGqJI"),
+        ] {
+            let password = Secret::new("ü".repeat(usize::from(length)));
+            let expected = format!("$argon2id$v=19$m=19456,t=2,p=1${salt_and_hash}");
+            assert_eq!(verify_password(&password, &expected), Ok(()));
+            assert_eq!(hash_password(&password, &[length; 16]), Ok(expected));
         }
     }
 
     #[test]
-    fn a_stored_hash_cannot_ask_for_more_work() {
+    fn costlier_and_malformed_hashes_are_rejected() {
         let password = Secret::new("Passw0rd".into());
-        let costly = hash_password(&password, &[7; 16]).unwrap().replace("t=2", "t=3");
-        assert!(matches!(verify_password(&password, &costly), Err(PasswordError::Hash(_))));
+        let hash = hash_password(&password, &[7; 16]).unwrap();
+        let (_, output) = hash.split_at(hash.rfind('$').unwrap());
+        for (from, to) in [
+            ("t=2", "t=3"),
+            ("t=2", "t=2,t=3"),
+            ("m=19456", "m=19457"),
+            ("p=1", "p=2"),
+            ("p=1", "p=4294967295"),
+            ("argon2id", "argon2i"),
+            ("v=19", "v=16"),
+            (output, ""),
+        ] {
+            let result = verify_password(&password, &hash.replace(from, to));
+            assert!(matches!(result, Err(PasswordError::Hash(_))), "{from} -> {to}: {result:?}");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ mod subject;
 
 use std::sync::Arc;
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tidegate_authn::{Mac, payload_hash};
 use tidegate_model::{
     AccountState, Captured, Command, Envelope, REQUEST_ID_BYTES_MAX, check_command,
@@ -314,10 +315,8 @@ pub(crate) fn draw(core: &Core) -> [u8; 16] {
 
 /// A fresh secret of forty letters, and the same sealed for its key.
 pub(crate) fn secret(core: &Core, key_id: &str) -> Result<(String, Vec<u8>), ServiceError> {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let bytes = [draw(core), draw(core), draw(core)].concat();
-    let letter = |b: &u8| char::from(LETTERS.get(usize::from(b & 63)).copied().unwrap_or(b'A'));
-    let secret: String = bytes.iter().take(40).map(letter).collect();
+    let mut secret = STANDARD.encode([draw(core), draw(core), draw(core)].concat());
+    secret.truncate(40);
     let sealed = core.seal_secret(key_id, secret.as_bytes())?;
     Ok((secret, sealed))
 }

@@ -288,8 +288,8 @@ impl Condition {
             }
             Wanted::Bool(list) => list.compare(boolean(actual), |a, w| a == w),
             Wanted::Binary(list) => {
-                let readable = base64::bytes(actual).all(|byte| byte.is_ok()).then_some(actual);
-                list.compare(readable, |a, w| base64::bytes(a).eq(w.iter().map(|byte| Ok(*byte))))
+                let readable = base64::is_valid(actual).then_some(actual);
+                list.compare(readable, |a, w| base64::decodes_to(a, w))
             }
             Wanted::Address(list) => {
                 let address = parse_address(actual);

@@ -1,6 +1,7 @@
 //! From an answer to XML, exactly as AWS shapes it.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 use quick_xml::{
     Writer,
     events::{BytesDecl, BytesEnd, BytesStart, BytesText, Event},
@@ -49,20 +50,10 @@ fn text(xml: &mut Xml, text: &str) {
     }
 }
 
-/// Percent-encoding of everything but RFC 3986's unreserved characters.
-/// Encodes a policy document as answers carry it.
+/// Percent-encodes all but RFC 3986's unreserved characters, as AWS does for policy documents.
 pub fn percent_encoded(text: &str) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789ABCDEF";
-    let digit = |n: u8| char::from(DIGITS.get(usize::from(n)).copied().unwrap_or(b'0'));
-    let mut out = String::with_capacity(text.len() * 2);
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_' | b'~') {
-            out.push(char::from(byte));
-        } else {
-            out.extend(['%', digit(byte >> 4), digit(byte & 15)]);
-        }
-    }
-    out
+    const SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+    utf8_percent_encode(text, SET).collect()
 }
 
 /// A time to the second, as IAM and STS write it.

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use tidegate_policy::backwards::percent_decoded;
+
 /// Bytes of a form.
 pub const FORM_BYTES_MAX: usize = 2 << 20;
 /// Parameters of a form. The largest call that AWS takes has some thousands: 100 policies, resources and context keys each.
@@ -36,23 +38,9 @@ pub struct Form {
     below: BTreeMap<String, Form>,
 }
 
-/// Undoes percent-encoding, with `+` for a space.
+/// Percent-decodes a name or value, with `+` as a space.
 fn decoded(text: &str) -> Result<String, FormError> {
-    let digit = |b: Option<u8>| b.and_then(|b| char::from(b).to_digit(16));
-    let mut bytes = text.bytes();
-    let mut out = Vec::with_capacity(text.len());
-    while let Some(byte) = bytes.next() {
-        match byte {
-            b'+' => out.push(b' '),
-            b'%' => {
-                let (high, low) = (digit(bytes.next()), digit(bytes.next()));
-                let (high, low) = high.zip(low).ok_or(FormError::Encoding)?;
-                out.push(u8::try_from(high * 16 + low).map_err(|_| FormError::Encoding)?);
-            }
-            other => out.push(other),
-        }
-    }
-    String::from_utf8(out).map_err(|_| FormError::Encoding)
+    percent_decoded(&text.replace('+', " ")).ok_or(FormError::Encoding)
 }
 
 impl Form {
@@ -154,6 +142,11 @@ mod tests {
         let check = |text: &str, error| assert_eq!(Form::read(&[text]), Err(error), "{text}");
         check("a=%zz", FormError::Encoding);
         check("a=%4", FormError::Encoding);
+        check("a=%", FormError::Encoding);
+        check("a=%%41", FormError::Encoding);
+        check("a=%+1", FormError::Encoding);
+        check("a=%4ü", FormError::Encoding);
+        check("%zz=a", FormError::Encoding);
         check("a=%ff", FormError::Encoding);
         check("a=1&a=2", FormError::Twice);
         check(&"a.".repeat(40), FormError::TooDeep);

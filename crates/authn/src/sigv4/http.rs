@@ -4,6 +4,8 @@
 
 use std::collections::BTreeMap;
 
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, percent_decode_str, percent_encode};
+
 use super::{
     ALGORITHM, AuthnError, Presented, SigningKey, amz_date, of_canonical, payload_hash,
     read_amz_date,
@@ -51,51 +53,23 @@ struct Stated {
     presigned: Option<u64>,
 }
 
-fn unescaped(text: &str) -> Vec<u8> {
-    let digit = |b: Option<&u8>| b.and_then(|b| char::from(*b).to_digit(16));
-    let bytes = text.as_bytes();
-    let (mut out, mut at) = (Vec::with_capacity(bytes.len()), 0);
-    while let Some(byte) = bytes.get(at) {
-        let pair = digit(bytes.get(at + 1)).zip(digit(bytes.get(at + 2)));
-        let value = pair.and_then(|(h, l)| u8::try_from(h * 16 + l).ok());
-        match (byte, value) {
-            (b'%', Some(value)) => {
-                out.push(value);
-                at += 3;
-            }
-            (b'+', _) => {
-                out.push(b' ');
-                at += 1;
-            }
-            (other, _) => {
-                out.push(*other);
-                at += 1;
-            }
-        }
-    }
-    out
-}
+/// Bytes that are encoded in a canonical query: all but RFC 3986's unreserved characters.
+const QUERY_SET: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_').remove(b'~');
+/// Bytes that are encoded in a canonical path.
+const PATH_SET: &AsciiSet = &QUERY_SET.remove(b'/');
 
-/// Percent-encoding of all but the unreserved characters, and those in `also`.
-fn escaped(bytes: &[u8], also: &[u8]) -> String {
-    let mut out = String::with_capacity(bytes.len());
-    for byte in bytes {
-        let plain = byte.is_ascii_alphanumeric() || b"-._~".contains(byte) || also.contains(byte);
-        if plain {
-            out.push(char::from(*byte));
-        } else {
-            out.push('%');
-            out.push_str(&hex::encode_upper([*byte]));
-        }
-    }
-    out
+/// Decodes a query component, with `+` as a space. Malformed escapes and invalid UTF-8 are
+/// preserved, so that components with different bytes never share a canonical form.
+fn unescaped(text: &str) -> Vec<u8> {
+    percent_decode_str(&text.replace('+', " ")).collect()
 }
 
 /// Names and values of a query, encoded in the canonical way, in the order in which they came.
 fn pairs(query: &str) -> impl Iterator<Item = (String, String)> {
     query.split('&').filter(|p| !p.is_empty()).map(|pair| {
+        let canonical = |text| percent_encode(&unescaped(text), QUERY_SET).to_string();
         let (name, value) = pair.split_once('=').unwrap_or((pair, ""));
-        (escaped(&unescaped(name), b""), escaped(&unescaped(value), b""))
+        (canonical(name), canonical(value))
     })
 }
 
@@ -122,7 +96,7 @@ fn canonical_path(path: &str) -> String {
     if folder && !segments.is_empty() {
         canonical.push('/');
     }
-    escaped(canonical.as_bytes(), b"/")
+    percent_encode(canonical.as_bytes(), PATH_SET).to_string()
 }
 
 /// A header's value without white space around it, and with one space wherever there was more white space.

@@ -120,7 +120,7 @@ pub(super) fn check_conditions(at: Located<'_, '_>, version: Version) -> Result<
         let is_binary = operator.is_some_and(|o| o.comparison == Comparison::BinaryEquals);
         for value in keys.flat_map(Located::one_or_many) {
             let text = crate::parse::scalar(value)?;
-            if is_binary && !base64::bytes(text).all(|byte| byte.is_ok()) {
+            if is_binary && !base64::is_valid(text) {
                 let code = LintCode::TypeMismatchString;
                 return wrong(code, value.span(), "a value in base64", format!("`{text}`"));
             }

@@ -44,7 +44,7 @@ fn readable(condition: &ConditionText<'_>, value: Text<'_>, notes: &mut Notes) {
             (boolean(text).is_some(), LintCode::TypeMismatchBoolean)
         }
         Comparison::IpAddress => (Network::parse(text).is_some(), LintCode::TypeMismatchIpRange),
-        Comparison::BinaryEquals => (is_base64(text), LintCode::TypeMismatchString),
+        Comparison::BinaryEquals => (crate::base64::is_valid(text), LintCode::TypeMismatchString),
         Comparison::StringEquals
         | Comparison::StringEqualsIgnoreCase
         | Comparison::StringLike
@@ -64,15 +64,6 @@ fn is_number(text: &str) -> bool {
 fn boolean(text: &str) -> Option<bool> {
     let is = |word: &str| text.eq_ignore_ascii_case(word);
     if is("true") { Some(true) } else { is("false").then_some(false) }
-}
-
-/// RFC 4648, section 4, with or without its padding.
-fn is_base64(text: &str) -> bool {
-    let digits = text.trim_end_matches('=');
-    let padding = text.len() - digits.len();
-    digits.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'+' | b'/'))
-        && digits.len() % 4 != 1
-        && (padding == 0 || padding <= 2 && text.len().is_multiple_of(4))
 }
 
 fn wildcard(condition: &ConditionText<'_>, value: Text<'_>, notes: &mut Notes) {

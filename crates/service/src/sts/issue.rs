@@ -1,5 +1,6 @@
 //! Making a session: its key, its secret and its token.
 
+use base64::{Engine as _, engine::general_purpose::STANDARD};
 use tidegate_authn::{
     ClusterKey, Secret, Session, SessionAttributes, SessionFederation, SessionKind,
 };
@@ -42,11 +43,6 @@ pub struct Issued {
     pub token: String,
 }
 
-fn letter(byte: u8) -> char {
-    const LETTERS: &[u8; 64] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    char::from(LETTERS.get(usize::from(byte & 63)).copied().unwrap_or(b'A'))
-}
-
 /// Makes a session.
 ///
 /// # Errors
@@ -71,8 +67,8 @@ pub(crate) fn issue(
         bytes
     };
     let access_key_id = ids::session_key_id(order.account, &draw());
-    let secret: String =
-        [draw(), draw(), draw()].concat().iter().map(|b| letter(*b)).take(40).collect();
+    let mut secret = STANDARD.encode([draw(), draw(), draw()].concat());
+    secret.truncate(40);
     let mut session = Session {
         kind: order.kind,
         account: order.account,

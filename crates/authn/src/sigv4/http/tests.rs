@@ -208,3 +208,17 @@ proptest! {
         prop_assert!(refused);
     }
 }
+
+#[test]
+fn canonical_encoding_preserves_every_byte() {
+    for (query, expected) in [
+        ("a=-._~", "a=-._~"),
+        ("a=%7e%2f*", "a=~%2F%2A"),
+        ("a=b+c%2Bd%20e", "a=b%20c%2Bd%20e"),
+        ("a=%ff&b=%fe&c=ü", "a=%FF&b=%FE&c=%C3%BC"),
+        ("a=%&b=%4&c=%zz&d=%%41&e=%+1", "a=%25&b=%254&c=%25zz&d=%25A&e=%25%201"),
+    ] {
+        assert_eq!(canonical_query(query, false), expected);
+    }
+    assert_eq!(canonical_path("/a%20b/c+d/~ü"), "/a%2520b/c%2Bd/~%C3%BC");
+}
