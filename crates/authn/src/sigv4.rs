@@ -102,11 +102,6 @@ impl SigningKey {
         Self::of(secret, &presented.date, &presented.region, &presented.service)
     }
 
-    /// Derives the key with which a gRPC call is signed on a day (`20261123`) for a region.
-    pub fn of_grpc(secret: &Secret, date: &str, region: &str) -> Self {
-        Self::of(secret, date, region, SERVICE)
-    }
-
     /// Derives the key for requests of a day (`20261123`) to a service (`iam`) in a region.
     pub fn of(secret: &Secret, date: &str, region: &str, service: &str) -> Self {
         Self::from_bytes(derived(secret, date, region, service).as_ref())

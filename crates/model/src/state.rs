@@ -165,14 +165,6 @@ impl AccountState {
         (self.policy_arn(&policy.meta) == arn).then_some(policy)
     }
 
-    /// All users, ordered by name, those behind `after` (a name in lower case).
-    pub fn users_after<'a>(
-        &'a self,
-        after: &'a str,
-    ) -> impl Iterator<Item = &'a Arc<Entity<User>>> {
-        self.users.iter().skip_while(move |(n, _)| &***n <= after).map(|(_, u)| u)
-    }
-
     /// All users, ordered by name.
     pub fn users(&self) -> impl Iterator<Item = &Arc<Entity<User>>> {
         self.users.values()

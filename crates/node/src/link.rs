@@ -196,11 +196,6 @@ impl LinkModel {
         self.version.subscribe()
     }
 
-    /// Whether any link was set at all. The fast path of a production cluster.
-    pub fn is_transparent(&self) -> bool {
-        self.state.lock().links.is_empty()
-    }
-
     /// Decides the fate of one message, drawing from the pair's own random sequence.
     pub fn verdict(&self, from: &RegionName, to: &RegionName) -> Verdict {
         let mut state = self.state.lock();

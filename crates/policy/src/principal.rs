@@ -212,13 +212,6 @@ impl Principal {
         self
     }
 
-    /// The same in an organization.
-    #[must_use]
-    pub fn with_organization(mut self, organization: Arc<Organization>) -> Self {
-        self.organization = Some(organization);
-        self
-    }
-
     /// A service under all of its names, regional ones too: what `aws:PrincipalServiceNamesList` holds.
     #[must_use]
     pub fn with_service_names(mut self, names: impl IntoIterator<Item = String>) -> Self {

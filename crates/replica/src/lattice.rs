@@ -1,19 +1,17 @@
 //! The lattices that replicated data merge by.
 //!
 //! Each is described in one file and obeys the laws of [`Lattice`], which `tests.rs` checks on random values: for each lattice, and for
-//! each composition that is replicated. From `crdts` come only those types that never diverged when they were measured (`LWWReg`,
-//! `GCounter`); its maps, multi-value registers and lists are not to be used.
+//! each composition that is replicated.
+//! Only `LWWReg` is used from `crdts`: its maps, multi-value registers and lists diverged in tests.
 
 mod lww_record;
 mod map;
 mod max_reg;
 mod two_phase_set;
-mod windowed_counter;
 
 pub use lww_record::LwwRecord;
 pub use max_reg::MaxReg;
 pub use two_phase_set::TwoPhaseSet;
-pub use windowed_counter::WindowedCounter;
 
 /// A join-semilattice: a value that many write, and that all see alike once they have seen the same writes.
 ///

@@ -330,20 +330,3 @@ pub(crate) fn check_principal(
     check_needs(caller, &[need])
 }
 
-/// The same for an action that is known already, without a line in the log: decisions ask it for
-/// every question.
-pub fn check_action(caller: &Caller, action: &Action, resource: &str) -> Result<(), ServiceError> {
-    let request = Request {
-        organization: caller.organization.as_deref(),
-        ..Request::new(&caller.resolved.principal, action, resource, &caller.context)
-    };
-    let decision = caller.resolved.authorize(&request);
-    if let Some(witness) = caller.witness {
-        witness(&action.to_string(), resource, &decision);
-    }
-    match decision.denied_sentence(&request) {
-        Some(sentence) => Err(ServiceError::new(Reason::AccessDenied, sentence)
-            .denying(Denial::new(&request, &decision))),
-        None => Ok(()),
-    }
-}

@@ -23,7 +23,7 @@ mod trusted;
 mod view;
 
 pub use authenticate::{
-    Caller, Witness, authenticate, check, check_action, check_needs, unknown_key,
+    Caller, Witness, authenticate, check, check_needs, unknown_key,
 };
 pub use contain::{
     Contain, Named, account_arn, check_foreign_lift, check_list, is_operator, lift, quarantine,

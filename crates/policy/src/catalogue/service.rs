@@ -62,12 +62,6 @@ pub struct CatalogueAction {
 }
 
 impl CatalogueAction {
-    /// Whether every call of this action names a resource of some type. Of several types that can stand for each other none is
-    /// required.
-    pub fn needs_resource(&self) -> bool {
-        self.resource_types.iter().any(|resource| resource.required)
-    }
-
     /// Whether a request of this action can bring a condition key: by itself, or with a resource of one of its types.
     pub fn brings(&self, key: &ConditionKey) -> bool {
         let listed = |keys: &[&str]| keys.contains(&key.name);

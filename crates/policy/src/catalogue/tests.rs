@@ -101,11 +101,12 @@ fn an_action_is_described() {
     let get = action("S3:getobject").unwrap();
     assert_eq!((get.to_string().as_str(), get.access_level), ("s3:GetObject", AccessLevel::Read));
     let object = get.resource_types.iter().find(|r| r.name == "object").unwrap();
-    assert!(!object.required && !get.needs_resource());
+    let needs_resource = |text| action(text).unwrap().resource_types.iter().any(|r| r.required);
+    assert!(!object.required && !needs_resource("s3:GetObject"));
     assert!(get.works_on(service("s3").unwrap().resource_type("object").unwrap()));
     assert!(!get.works_on(service("s3").unwrap().resource_type("bucket").unwrap()));
-    assert!(action("iam:PassRole").unwrap().needs_resource());
-    assert!(!action("s3:ListAllMyBuckets").unwrap().needs_resource());
+    assert!(needs_resource("iam:PassRole"));
+    assert!(!needs_resource("s3:ListAllMyBuckets"));
     let level = |text| action(text).unwrap().access_level.to_string();
     assert_eq!(level("iam:AttachRolePolicy"), "permissions management");
     assert_eq!(level("iam:TagRole"), "tagging");

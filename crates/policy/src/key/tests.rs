@@ -113,10 +113,10 @@ fn trap_long_term_keys_have_no_session() {
 /// What `key` is in a request of a user with everything.
 fn full(key: &str, facts: Option<&ResourceFacts>, owner: Option<AccountId>) -> Option<String> {
     let organization = Organization::new("o-one", "o-one/r-one/ou-a/");
-    let ada = Principal::user(account(), "/", "ada", "AIDAADA0000000000000")
+    let mut ada = Principal::user(account(), "/", "ada", "AIDAADA0000000000000")
         .with_tags([("Team", "red")])
-        .with_organization(Arc::new(organization))
         .with_session(SessionContext::new(UnixMillis(0)).with_source_identity("eve"));
+    ada.organization = Some(Arc::new(organization));
     let context = lies()
         .with("aws:ResourceTag/team", "told")
         .with("aws:ResourceOrgID", "o-told")
