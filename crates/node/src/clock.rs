@@ -89,7 +89,11 @@ mod tests {
         let frozen = VirtualClock { ahead: 0, frozen: 42 };
         let cluster = Cluster { clock: Some(frozen), ..Cluster::default() };
         clock.follow(Some(&cluster));
-        assert!(clock.wall().0 > 42 && clock.wall().0 >= clock.real_wall().0 - 1_000);
+        let assert_ahead_by = |millis| {
+            let (before, wall, after) = (clock.real_wall().0, clock.wall().0, clock.real_wall().0);
+            assert!((before + millis..=after + millis).contains(&wall), "{before} {wall} {after}");
+        };
+        assert_ahead_by(0);
         let development = Cluster { development: true, ..cluster };
         clock.follow(Some(&development));
         assert_eq!(clock.wall(), UnixMillis(42));
@@ -98,8 +102,8 @@ mod tests {
         assert!(clock.monotonic() >= before);
         let ahead = VirtualClock { ahead: 3_600_000, frozen: 0 };
         clock.follow(Some(&Cluster { clock: Some(ahead), ..development }));
-        assert!(clock.wall().0 >= clock.real_wall().0 + 3_600_000 - 1_000);
+        assert_ahead_by(3_600_000);
         clock.follow(None);
-        assert!(clock.wall().0 < clock.real_wall().0 + 1_000);
+        assert_ahead_by(0);
     }
 }

@@ -24,11 +24,9 @@ fn open(folder: &std::path::Path) -> NodeStore {
     NodeStore::open(engine.clone(), Committer::threaded(engine).unwrap()).unwrap()
 }
 
-/// The child: writes for ever, and says after each sync how far it is.
-#[test]
-fn child() {
-    let Some(folder) = std::env::var_os(FOLDER) else { return };
-    let store = open(folder.as_ref());
+/// Writes until the process is killed, and prints the position after each sync.
+fn write_until_killed(folder: &std::path::Path) {
+    let store = open(folder);
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     runtime.block_on(async {
         let from = store.clock().unwrap().get(ORIGIN);
@@ -53,18 +51,23 @@ fn child() {
 
 #[test]
 fn a_killed_process_loses_nothing_that_was_synced() {
+    // The test runs itself in a child process, with `FOLDER` set, as the writer.
+    if let Some(folder) = std::env::var_os(FOLDER) {
+        return write_until_killed(folder.as_ref());
+    }
     let folder = tempfile::tempdir().unwrap();
     let mut synced = 0;
     for round in 1..=4u64 {
         let mut child = Command::new(std::env::current_exe().unwrap())
-            .args(["child", "--exact", "--nocapture", "--test-threads=1"])
+            .args(["a_killed_process", "--nocapture", "--test-threads=1"])
             .env(FOLDER, folder.path())
             .stdout(Stdio::piped())
             .spawn()
             .unwrap();
-        let lines = BufReader::new(child.stdout.take().unwrap()).lines();
+        // Keep the pipe open, so that the child dies from the signal and not from a failed write.
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let target = synced + 40 * round;
-        for line in lines {
+        for line in lines.by_ref() {
             let line = line.unwrap();
             // The harness prints the test's name before the first of them.
             if let Some(n) = line.rsplit_once("synced ").and_then(|(_, n)| n.parse().ok()) {

@@ -1,9 +1,12 @@
-//! Against issuers on this machine: keys are kept and changed, an issuer that is away or misbehaves costs little, and nobody else is asked.
+//! Fetching and caching of identity provider keys, on an in-memory network with a paused clock.
 
 use std::{
     io,
-    net::SocketAddr,
-    sync::atomic::{AtomicU64, AtomicUsize, Ordering},
+    net::{Ipv4Addr, SocketAddr},
+    sync::{
+        Weak,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
 };
 
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer as Authority, KeyPair};
@@ -11,32 +14,32 @@ use rustls::{ServerConfig, pki_types::PrivateKeyDer};
 use serde_json::{Value, json};
 use tidegate_authn::{JwsAlgorithm, TokenKey, certificate_thumbprint};
 use tidegate_policy::UnixMillis;
-use tokio::{
-    io::{AsyncReadExt as _, AsyncWriteExt as _},
-    net::TcpListener,
-    task::JoinHandle,
-};
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio_rustls::TlsAcceptor;
 
 use super::*;
 use crate::platform::{BoxFuture, BoxedIo, Listener, TokioPlatform};
 
-/// The real network under a clock that the test sets.
+/// An in-memory network and a monotonic clock that the test sets.
 #[derive(Debug, Default)]
-struct Clocked {
+struct TestPlatform {
     real: TokioPlatform,
     seconds: AtomicU64,
+    servers: Mutex<BTreeMap<String, Weak<Server>>>,
 }
 
-impl Platform for Clocked {
-    fn bind(&self, address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>> {
-        self.real.bind(address)
+impl Platform for TestPlatform {
+    fn bind(&self, _address: &str) -> BoxFuture<io::Result<Box<dyn Listener>>> {
+        Box::pin(async { Err(io::ErrorKind::Unsupported.into()) })
     }
     fn connect(&self, address: &str) -> BoxFuture<io::Result<BoxedIo>> {
-        self.real.connect(address)
+        let server = self.servers.lock().get(address).and_then(Weak::upgrade);
+        Box::pin(async move { Ok(server.ok_or(io::ErrorKind::ConnectionRefused)?.connect()) })
     }
     fn resolve(&self, host: &str, port: u16) -> BoxFuture<io::Result<Vec<SocketAddr>>> {
-        self.real.resolve(host, port)
+        let ip =
+            if host == "localhost" { Ipv4Addr::LOCALHOST.into() } else { host.parse().unwrap() };
+        Box::pin(async move { Ok(vec![SocketAddr::new(ip, port)]) })
     }
     fn wall(&self) -> UnixMillis {
         self.real.wall()
@@ -52,18 +55,12 @@ impl Platform for Clocked {
 /// What a server answers at a path: the head behind the status, and the body.
 type Pages = Arc<Mutex<BTreeMap<String, (String, String)>>>;
 
-/// A server of documents.
+/// A document server, reachable until it is dropped.
 struct Server {
     address: SocketAddr,
     pages: Pages,
     asked: Arc<AtomicUsize>,
-    task: JoinHandle<()>,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        self.task.abort();
-    }
+    tls: Option<TlsAcceptor>,
 }
 
 async fn answer(mut io: BoxedIo, pages: Pages, asked: Arc<AtomicUsize>) -> io::Result<()> {
@@ -77,7 +74,7 @@ async fn answer(mut io: BoxedIo, pages: Pages, asked: Arc<AtomicUsize>) -> io::R
     let page = pages.lock().get(path).cloned();
     let (status, body) = page.unwrap_or_else(|| ("404 Not Found".to_owned(), String::new()));
     if status == "silence" {
-        tokio::time::sleep(Duration::from_secs(60)).await;
+        return core::future::pending().await;
     }
     let length = body.len();
     let answer =
@@ -87,24 +84,18 @@ async fn answer(mut io: BoxedIo, pages: Pages, asked: Arc<AtomicUsize>) -> io::R
 }
 
 impl Server {
-    async fn start(tls: Option<TlsAcceptor>) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let (pages, asked) = (Pages::default(), Arc::new(AtomicUsize::new(0)));
-        let address = listener.local_addr().unwrap();
-        let (served, counted) = (Arc::clone(&pages), Arc::clone(&asked));
-        let task = tokio::spawn(async move {
-            while let Ok((io, _)) = listener.accept().await {
-                let (tls, pages, asked) = (tls.clone(), Arc::clone(&served), Arc::clone(&counted));
-                tokio::spawn(async move {
-                    let io: BoxedIo = match tls {
-                        Some(tls) => Box::new(tls.accept(io).await?),
-                        None => Box::new(io),
-                    };
-                    answer(io, pages, asked).await
-                });
-            }
+    fn connect(&self) -> BoxedIo {
+        let (client, io) = tokio::io::duplex(64 << 10);
+        let (tls, pages, asked) =
+            (self.tls.clone(), Arc::clone(&self.pages), Arc::clone(&self.asked));
+        tokio::spawn(async move {
+            let io: BoxedIo = match tls {
+                Some(tls) => Box::new(tls.accept(io).await?),
+                None => Box::new(io),
+            };
+            answer(io, pages, asked).await
         });
-        Self { address, pages, asked, task }
+        Box::new(client)
     }
 
     fn page(&self, path: &str, status: &str, body: &str) {
@@ -126,20 +117,28 @@ impl Server {
 }
 
 struct World {
-    clock: Arc<Clocked>,
+    platform: Arc<TestPlatform>,
     issuers: Issuers,
 }
 
 impl World {
     fn new() -> Self {
-        let clock = Arc::new(Clocked::default());
-        let platform: Arc<dyn Platform> = Arc::clone(&clock) as _;
-        let issuers = Issuers::new(&config::Federation::default(), platform).unwrap();
-        Self { clock, issuers }
+        let platform = Arc::new(TestPlatform::default());
+        let issuers = Issuers::new(&config::Federation::default(), Arc::clone(&platform) as _);
+        Self { platform, issuers: issuers.unwrap() }
+    }
+
+    fn serve(&self, tls: Option<TlsAcceptor>) -> Arc<Server> {
+        let mut servers = self.platform.servers.lock();
+        let port = 8000 + u16::try_from(servers.len()).unwrap();
+        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+        let server = Arc::new(Server { address, pages: Arc::default(), asked: Arc::default(), tls });
+        servers.insert(address.to_string(), Arc::downgrade(&server));
+        server
     }
 
     fn at(&self, seconds: u64) {
-        self.clock.seconds.store(seconds, Ordering::SeqCst);
+        self.platform.seconds.store(seconds, Ordering::SeqCst);
     }
 
     async fn ask(&self, issuer: &str, token: &Jws) -> Result<Arc<JwkSet>, FetchError> {
@@ -159,9 +158,10 @@ fn signed(key: &TokenKey, id: &str) -> Jws {
     Jws::parse(&key.sign(id, &json!({})).unwrap()).unwrap()
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn keys_are_kept_and_new_ones_are_found_without_asking_more_than_every_ten_seconds() {
-    let (world, server) = (World::new(), Server::start(None).await);
+    let world = World::new();
+    let server = world.serve(None);
     let issuer = format!("http://{}", server.address);
     let (old, new) = (key(), key());
     server.publish(&issuer, &[&old]);
@@ -192,9 +192,10 @@ async fn keys_are_kept_and_new_ones_are_found_without_asking_more_than_every_ten
     assert!(keys.verify(&by_old).is_err());
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn cut_off_from_an_issuer_its_keys_are_good_for_a_day() {
-    let (world, server) = (World::new(), Server::start(None).await);
+    let world = World::new();
+    let server = world.serve(None);
     let issuer = format!("http://{}", server.address);
     let own = key();
     server.publish(&issuer, &[&own]);
@@ -211,9 +212,10 @@ async fn cut_off_from_an_issuer_its_keys_are_good_for_a_day() {
     assert_eq!(world.ask(&issuer, &token).await.unwrap_err(), FetchError::Unreachable);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn many_tokens_at_once_ask_once() {
-    let (world, server) = (World::new(), Server::start(None).await);
+    let world = World::new();
+    let server = world.serve(None);
     let issuer = format!("http://{}", server.address);
     let own = key();
     server.publish(&issuer, &[&own]);
@@ -222,7 +224,7 @@ async fn many_tokens_at_once_ask_once() {
     assert!(futures::future::join_all(all).await.into_iter().all(|keys| keys.is_ok()));
     assert_eq!(server.asked(), 2);
     // Who waits is bounded: a slow issuer does not hold up everybody.
-    let slow = Server::start(None).await;
+    let slow = world.serve(None);
     slow.page("/.well-known/openid-configuration", "silence", "");
     let issuer = format!("http://{}", slow.address);
     let all = (0..40).map(|_| world.ask(&issuer, &token));
@@ -232,9 +234,10 @@ async fn many_tokens_at_once_ask_once() {
     assert!(verdicts.iter().all(Result::is_err));
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn slow_providers_of_one_account_keep_no_other_waiting() {
-    let (world, slow, good) = (World::new(), Server::start(None).await, Server::start(None).await);
+    let world = World::new();
+    let (slow, good) = (world.serve(None), world.serve(None));
     let own = key();
     let token = signed(&own, "k0");
     for n in 0..99 {
@@ -243,9 +246,9 @@ async fn slow_providers_of_one_account_keep_no_other_waiting() {
     let issuers: Vec<_> = (0..99).map(|n| format!("http://{}/{n}", slow.address)).collect();
     let all = issuers.iter().map(|issuer| world.ask(issuer, &token));
     let mut waiting = std::pin::pin!(futures::future::join_all(all));
-    while slow.asked() < ASKED_OF_ACCOUNT_MAX {
-        assert!(tokio::time::timeout(Duration::from_millis(10), &mut waiting).await.is_err());
-    }
+    // The paused clock advances only once every task is blocked.
+    assert!(tokio::time::timeout(Duration::from_secs(1), &mut waiting).await.is_err());
+    assert_eq!(slow.asked(), ASKED_OF_ACCOUNT_MAX);
     let issuer = format!("http://{}", good.address);
     good.publish(&issuer, &[&own]);
     let other = world.issuers.keys(2, &issuer, Vec::new(), true, &token);
@@ -257,11 +260,12 @@ async fn slow_providers_of_one_account_keep_no_other_waiting() {
     assert_eq!(slow.asked(), ASKED_OF_ACCOUNT_MAX);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn what_is_not_the_issuers_document_is_refused() {
-    let (world, server) = (World::new(), Server::start(None).await);
+    let world = World::new();
+    let server = world.serve(None);
     let issuer = format!("http://{}", server.address);
-    let (own, elsewhere) = (key(), Server::start(None).await);
+    let (own, elsewhere) = (key(), world.serve(None));
     let token = signed(&own, "k0");
     let document = "/.well-known/openid-configuration";
     let mut second = 0;
@@ -295,18 +299,20 @@ async fn what_is_not_the_issuers_document_is_refused() {
     }
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_silent_issuer_is_given_up() {
-    let (world, server) = (World::new(), Server::start(None).await);
+    let world = World::new();
+    let server = world.serve(None);
     server.page("/silent", "silence", "");
     let url = format!("http://{}/silent", server.address);
     let asked = tokio::time::timeout(Duration::from_secs(30), world.get(&url)).await;
     assert_eq!(asked.unwrap().unwrap_err(), FetchError::Unreachable);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn outside_of_development_this_machine_is_not_asked() {
-    let (world, server) = (World::new(), Server::start(None).await);
+    let world = World::new();
+    let server = world.serve(None);
     for (url, expected) in [
         (format!("http://{}/", server.address), FetchError::Url),
         (format!("https://{}/", server.address), FetchError::Address),
@@ -318,7 +324,7 @@ async fn outside_of_development_this_machine_is_not_asked() {
     assert_eq!(server.asked(), 0);
 }
 
-#[tokio::test]
+#[tokio::test(start_paused = true)]
 async fn a_server_is_believed_by_a_registered_thumbprint_alone() {
     let ca_key = KeyPair::generate().unwrap();
     let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
@@ -338,9 +344,9 @@ async fn a_server_is_believed_by_a_registered_thumbprint_alone() {
             PrivateKeyDer::try_from(leaf_key.serialize_der()).unwrap(),
         )
         .unwrap();
-    let server = Server::start(Some(TlsAcceptor::from(Arc::new(config)))).await;
-    server.page("/x", "200 OK", "here");
     let world = World::new();
+    let server = world.serve(Some(TlsAcceptor::from(Arc::new(config))));
+    server.page("/x", "200 OK", "here");
     let get = async |host: &str, thumbprints: &[String]| {
         let url = format!("https://{host}:{}/x", server.address.port());
         world.issuers.fetcher.get(&url, thumbprints, true).await

@@ -314,9 +314,12 @@ fn a_signed_value_reads_as_it_did_before() {
     assert_eq!(tidegate_model::region::Quarantine::decode(value).unwrap(), quarantine);
 }
 
-/// What signing and verifying costs: `cargo test -p tidegate-node --lib vouching::tests::costs -- --ignored --nocapture`.
+mod release {
+use super::*;
+
+/// Prints the cost of signing and verifying; run with `--ignored --nocapture` (ADR 130).
 #[test]
-#[ignore = "it measures, and proves nothing"]
+#[ignore = "release check"]
 #[expect(clippy::disallowed_methods, clippy::cast_precision_loss, reason = "it measures")]
 fn costs() {
     let (voter, victim) = (vouching(VOTER, &ALL), vouching(VICTIM, &ALL));
@@ -362,4 +365,5 @@ fn costs() {
         hash.add(&frames[usize::try_from(n).unwrap()].records[0]);
     });
     time("read the hash of a state", &mut |_| assert_ne!(hash.to_bytes(), [0; 32]));
+}
 }

@@ -18,16 +18,6 @@ use tokio_rustls::{
 
 use super::*;
 
-/// A client: the command, its arguments before the address and the authority's file, and how it is
-/// asked for its version.
-const CLIENTS: [(&str, &[&str], &str); 5] = [
-    ("python3", &["strict.py"], "--version"),
-    ("node", &["client.mjs"], "--version"),
-    ("go", &["run", "client.go"], "version"),
-    ("java", &["Client.java"], "--version"),
-    ("curl", &["--silent", "--show-error", "--fail", "--url"], "--version"),
-];
-
 fn acceptor(folder: &Path) -> TlsAcceptor {
     let certificate = CertificateDer::from_pem_file(folder.join("node.pem")).unwrap();
     let key = PrivateKeyDer::from_pem_file(folder.join("node.key")).unwrap();
@@ -55,8 +45,9 @@ async fn serve(listener: TcpListener, acceptor: TlsAcceptor) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn clients_accept_the_certificates_with_their_default_checks() {
+/// Asserts that a client accepts a node's certificate. It is run with `arguments`, the server's URL
+/// and the CA file.
+async fn check(program: &str, arguments: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
     Authority::create(folder.path(), "dev").unwrap();
     // A node that is added later gets its certificate from the authority's files.
@@ -66,19 +57,44 @@ async fn clients_accept_the_certificates_with_their_default_checks() {
     let url = format!("https://127.0.0.1:{}/", listener.local_addr().unwrap().port());
     tokio::spawn(serve(listener, acceptor(folder.path())));
     let scripts = Path::new(env!("CARGO_MANIFEST_DIR")).join("src/dev/pki/clients");
-    for (client, arguments, version) in CLIENTS {
-        if Command::new(client).arg(version).output().is_err() {
-            eprintln!("LEFT OUT: there is no {client}");
-            continue;
-        }
-        let mut command = Command::new(client);
-        command.current_dir(&scripts).args(arguments).arg(&url);
-        if client == "curl" {
-            command.arg("--cacert");
-        }
-        command.arg(folder.path().join("ca.pem"));
-        let done = tokio::task::spawn_blocking(move || command.output()).await.unwrap().unwrap();
-        let said = String::from_utf8_lossy(&done.stderr);
-        assert!(done.status.success(), "{client} refuses the certificate:\n{said}");
+    let mut command = Command::new(program);
+    command.current_dir(scripts).args(arguments).arg(url);
+    if program == "curl" {
+        command.arg("--cacert");
     }
+    command.arg(folder.path().join("ca.pem"));
+    let output = tokio::task::spawn_blocking(move || command.output()).await.unwrap();
+    let output = output.unwrap_or_else(|error| panic!("failed to run `{program}`: {error}"));
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "`{program}` rejected the certificate:\n{stderr}");
+}
+
+#[tokio::test]
+#[ignore = "integration tier"]
+async fn python_accepts_the_certificate() {
+    check("python3", &["strict.py"]).await;
+}
+
+#[tokio::test]
+#[ignore = "integration tier"]
+async fn nodejs_accepts_the_certificate() {
+    check("node", &["client.mjs"]).await;
+}
+
+#[tokio::test]
+#[ignore = "integration tier"]
+async fn go_accepts_the_certificate() {
+    check("go", &["run", "client.go"]).await;
+}
+
+#[tokio::test]
+#[ignore = "integration tier"]
+async fn java_accepts_the_certificate() {
+    check("java", &["Client.java"]).await;
+}
+
+#[tokio::test]
+#[ignore = "integration tier"]
+async fn curl_accepts_the_certificate() {
+    check("curl", &["--silent", "--show-error", "--fail", "--url"]).await;
 }
