@@ -37,7 +37,12 @@ fn derive(password: &Secret, salt: &[u8], params: Params) -> Result<Output, Pass
     let mut memory = Zeroizing::new(vec![Block::new(); params.block_count()].into_boxed_slice());
     let mut output = [0; Params::DEFAULT_OUTPUT_LEN];
     Argon2::new(Algorithm::Argon2id, VERSION, params)
-        .hash_password_into_with_memory(password.expose().as_bytes(), salt, &mut output, &mut memory)
+        .hash_password_into_with_memory(
+            password.expose().as_bytes(),
+            salt,
+            &mut output,
+            &mut memory,
+        )
         .map_err(hash_error)?;
     Output::new(&output).map_err(hash_error)
 }

@@ -88,12 +88,11 @@ impl OwnIndex {
         Self { policies: policies.into(), parts, index }
     }
 
-    /// Hears everybody who stands under this index, resource control policies only `with_resource_control`.
+    /// Evaluates every policy in this index.
     fn ask<'a>(
         &'a self,
         set: &PolicySet,
         parts: &[Part],
-        with_resource_control: bool,
         voices: &mut Voices<'a>,
         hearing: Hearing<'a>,
     ) {
@@ -101,9 +100,8 @@ impl OwnIndex {
         let (mut service, mut resource) = (Levels::default(), Levels::default());
         let by_service =
             !set.service_control.is_empty() && voices::bound_by_service_control(request);
-        let by_resource = with_resource_control
-            && !set.resource_control.is_empty()
-            && voices::bound_by_resource_control(request);
+        let by_resource =
+            !set.resource_control.is_empty() && voices::bound_by_resource_control(request);
         let mut boundary = Said::default();
         // Behind a deny only those matter that are reported before it.
         let mut matters = usize::MAX;
@@ -176,7 +174,7 @@ impl ComposedPolicies {
         request: &Request<'_>,
     ) -> Decision {
         let mut voices = Voices::silence(resource);
-        self.hear(&mut voices, resource, None, request);
+        self.hear(&mut voices, resource, request);
         weigh(&voices, request)
     }
 
@@ -184,40 +182,21 @@ impl ComposedPolicies {
     pub fn effect(&self, request: &Request<'_>) -> Effect {
         let resource = self.set.resource.as_ref();
         let mut voices = Voices::silence(resource);
-        self.hear(&mut voices, resource, None, request);
+        self.hear(&mut voices, resource, request);
         rule(&voices, request, |_| {}).0
-    }
-
-    /// Decides with this resource's policy and with the resource control policies of its account in place of the set's: a resource of
-    /// an account that stands elsewhere.
-    pub fn authorize_across(
-        &self,
-        resource: Option<&Arc<CompiledPolicy>>,
-        resource_control: &[Vec<Arc<CompiledPolicy>>],
-        request: &Request<'_>,
-    ) -> Decision {
-        let mut voices = Voices::silence(resource);
-        self.hear(&mut voices, resource, Some(resource_control), request);
-        weigh(&voices, request)
     }
 
     fn hear<'a>(
         &'a self,
         voices: &mut Voices<'a>,
         resource: Option<&'a Arc<CompiledPolicy>>,
-        resource_control: Option<&'a [Vec<Arc<CompiledPolicy>>]>,
         request: &'a Request<'a>,
     ) {
         let hearing = self.set.hearing(request);
         if let Some(parts) = &self.own.parts {
-            self.own.ask(&self.set, parts, resource_control.is_none(), voices, hearing);
+            self.own.ask(&self.set, parts, voices, hearing);
         } else {
             voices.identity = Said::by_all(&self.own.policies, &self.own.index, hearing);
-        }
-        if let Some(levels) = resource_control.filter(|levels| !levels.is_empty())
-            && voices::bound_by_resource_control(request)
-        {
-            voices.resource_control = Some(Levels::by_each(levels, hearing));
         }
         self.set.hear_resource(voices, resource, hearing);
         voices.session = self.set.session.as_ref().map(|policies| match &self.session {

@@ -13,9 +13,7 @@ use tidegate_model::{
     region::CLOCK_SKEW_MAX_MILLIS,
     version::{FOUND_ENTITIES, VOTERS_SPEAK},
 };
-use tidegate_policy::{
-    AccountId, Action, Arn, Context, Decision, Organization, Request, UnixMillis,
-};
+use tidegate_policy::{AccountId, Arn, Context, Decision, Organization, UnixMillis};
 use tidegate_replica::GroupId;
 
 use crate::{Denial, Reason, ServiceError, View, check_standing, federation};
@@ -329,4 +327,3 @@ pub(crate) fn check_principal(
     }
     check_needs(caller, &[need])
 }
-

@@ -22,9 +22,7 @@ mod token;
 mod trusted;
 mod view;
 
-pub use authenticate::{
-    Caller, Witness, authenticate, check, check_needs, unknown_key,
-};
+pub use authenticate::{Caller, Witness, authenticate, check, check_needs, unknown_key};
 pub use contain::{
     Contain, Named, account_arn, check_foreign_lift, check_list, is_operator, lift, quarantine,
     quarantines, void_sessions,

@@ -132,7 +132,8 @@ impl World {
         let mut servers = self.platform.servers.lock();
         let port = 8000 + u16::try_from(servers.len()).unwrap();
         let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let server = Arc::new(Server { address, pages: Arc::default(), asked: Arc::default(), tls });
+        let server =
+            Arc::new(Server { address, pages: Arc::default(), asked: Arc::default(), tls });
         servers.insert(address.to_string(), Arc::downgrade(&server));
         server
     }

@@ -315,55 +315,55 @@ fn a_signed_value_reads_as_it_did_before() {
 }
 
 mod release {
-use super::*;
+    use super::*;
 
-/// Prints the cost of signing and verifying; run with `--ignored --nocapture` (ADR 130).
-#[test]
-#[ignore = "release check"]
-#[expect(clippy::disallowed_methods, clippy::cast_precision_loss, reason = "it measures")]
-fn costs() {
-    let (voter, victim) = (vouching(VOTER, &ALL), vouching(VICTIM, &ALL));
-    let rounds = 500_u64;
-    let time = |what: &str, work: &mut dyn FnMut(u64)| {
-        let began = std::time::Instant::now();
-        (0..rounds).for_each(&mut *work);
-        println!("{what}: {:.1} µs", began.elapsed().as_secs_f64() * 1e6 / rounds as f64);
-    };
-    voter.remember(GROUP, (1..=rounds).map(|n| (n, [1; 32])));
-    let value = Bytes::from(vec![7; 300]);
-    let mut frames: Vec<Frame> = (0..rounds).map(|after| frame(after, "ada")).collect();
-    for frame in &mut frames {
-        frame.records[0].value = Some(value.clone());
-    }
-    time("sign a step of one frame", &mut |n| {
-        let at = usize::try_from(n).unwrap();
-        voter.sign_frames(GROUP, &mut frames[at..=at]);
-    });
-    let bytes: usize = frames.iter().map(|f| f.proof.as_ref().unwrap().len()).sum();
-    println!("proof of a step of one frame: {} bytes", bytes / frames.len());
-    for what in ["verify a frame", "verify it again, from the second path"] {
-        time(what, &mut |n| {
+    /// Prints the cost of signing and verifying; run with `--ignored --nocapture` (ADR 130).
+    #[test]
+    #[ignore = "release check"]
+    #[expect(clippy::disallowed_methods, clippy::cast_precision_loss, reason = "it measures")]
+    fn costs() {
+        let (voter, victim) = (vouching(VOTER, &ALL), vouching(VICTIM, &ALL));
+        let rounds = 500_u64;
+        let time = |what: &str, work: &mut dyn FnMut(u64)| {
+            let began = std::time::Instant::now();
+            (0..rounds).for_each(&mut *work);
+            println!("{what}: {:.1} µs", began.elapsed().as_secs_f64() * 1e6 / rounds as f64);
+        };
+        voter.remember(GROUP, (1..=rounds).map(|n| (n, [1; 32])));
+        let value = Bytes::from(vec![7; 300]);
+        let mut frames: Vec<Frame> = (0..rounds).map(|after| frame(after, "ada")).collect();
+        for frame in &mut frames {
+            frame.records[0].value = Some(value.clone());
+        }
+        time("sign a step of one frame", &mut |n| {
             let at = usize::try_from(n).unwrap();
-            assert_eq!(victim.check(NodeId(TAKEN), &mut push(frames[at].clone())), Ok(()));
+            voter.sign_frames(GROUP, &mut frames[at..=at]);
         });
+        let bytes: usize = frames.iter().map(|f| f.proof.as_ref().unwrap().len()).sum();
+        println!("proof of a step of one frame: {} bytes", bytes / frames.len());
+        for what in ["verify a frame", "verify it again, from the second path"] {
+            time(what, &mut |n| {
+                let at = usize::try_from(n).unwrap();
+                assert_eq!(victim.check(NodeId(TAKEN), &mut push(frames[at].clone())), Ok(()));
+            });
+        }
+        let mut records: Vec<Record> = (1..=rounds).map(|n| own(VOTER, n, "q")).collect();
+        let before: usize = records.iter().map(Record::size).sum();
+        time("sign a record of a node's own", &mut |n| {
+            let at = usize::try_from(n).unwrap();
+            voter.sign_own(&mut records[at..=at]);
+        });
+        let after: usize = records.iter().map(Record::size).sum();
+        println!("proof of a record alone: {} bytes", (after - before) / records.len());
+        time("verify a record of a node's own", &mut |n| {
+            let at = usize::try_from(n).unwrap();
+            let message = &mut page(own_frame(vec![records[at].clone()]));
+            assert_eq!(victim.check(NodeId(TAKEN), message), Ok(()));
+        });
+        let mut hash = SetHash::default();
+        time("add a record to the hash of a state", &mut |n| {
+            hash.add(&frames[usize::try_from(n).unwrap()].records[0]);
+        });
+        time("read the hash of a state", &mut |_| assert_ne!(hash.to_bytes(), [0; 32]));
     }
-    let mut records: Vec<Record> = (1..=rounds).map(|n| own(VOTER, n, "q")).collect();
-    let before: usize = records.iter().map(Record::size).sum();
-    time("sign a record of a node's own", &mut |n| {
-        let at = usize::try_from(n).unwrap();
-        voter.sign_own(&mut records[at..=at]);
-    });
-    let after: usize = records.iter().map(Record::size).sum();
-    println!("proof of a record alone: {} bytes", (after - before) / records.len());
-    time("verify a record of a node's own", &mut |n| {
-        let at = usize::try_from(n).unwrap();
-        let message = &mut page(own_frame(vec![records[at].clone()]));
-        assert_eq!(victim.check(NodeId(TAKEN), message), Ok(()));
-    });
-    let mut hash = SetHash::default();
-    time("add a record to the hash of a state", &mut |n| {
-        hash.add(&frames[usize::try_from(n).unwrap()].records[0]);
-    });
-    time("read the hash of a state", &mut |_| assert_ne!(hash.to_bytes(), [0; 32]));
-}
 }

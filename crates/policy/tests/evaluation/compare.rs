@@ -31,12 +31,7 @@ pub(crate) fn difference(texts: &Texts, asks: &[Ask]) -> Option<String> {
     let set = compile_all(texts);
     let composed = ComposedPolicies::new(set.clone());
     let sessionless = ComposedPolicies::new(PolicySet { session: None, ..set.clone() });
-    let elsewhere = ComposedPolicies::new(PolicySet {
-        resource: None,
-        // Such as would deny: they must have no say.
-        resource_control: vec![Vec::new()],
-        ..set.clone()
-    });
+    let resourceless = ComposedPolicies::new(PolicySet { resource: None, ..set.clone() });
     let again = set.session.clone().map(|session| sessionless.with_session(session));
     asks.iter().find_map(|ask| {
         let asked = ask.asked();
@@ -47,14 +42,7 @@ pub(crate) fn difference(texts: &Texts, asks: &[Ask]) -> Option<String> {
         let ways = [
             ("plain", verdict(&plain)),
             ("composed", verdict(&composed.authorize(&request))),
-            (
-                "across",
-                verdict(&elsewhere.authorize_across(
-                    set.resource.as_ref(),
-                    &set.resource_control,
-                    &request,
-                )),
-            ),
+            ("on a resource", verdict(&resourceless.authorize_on(set.resource.as_ref(), &request))),
             ("explained", verdict(&explain(&set, &request).decision)),
             (
                 "limited",

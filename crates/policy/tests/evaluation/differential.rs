@@ -10,8 +10,7 @@ use crate::{
     oracle::{self, Verdict},
 };
 
-/// Four times what is usual, each with four requests; `cargo run --release -p tidegate-policy --example differential` runs for as
-/// long as one likes.
+/// Four times the default number of cases. `release` runs many more.
 fn config() -> ProptestConfig {
     let usual = ProptestConfig::default();
     ProptestConfig { cases: usual.cases.saturating_mul(4), ..usual }
@@ -51,4 +50,22 @@ fn the_generator_reaches_every_verdict_often() {
         assert!(seen.get(&verdict).is_some_and(|n| *n >= 20), "{verdict:?}: {seen:#?}");
     }
     assert!(seen[&Verdict::Allow] >= 400, "{seen:#?}");
+}
+
+mod release {
+    use super::*;
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(200_000))]
+
+        /// Set `PROPTEST_CASES` for a longer run, and `PROPTEST_RNG_SEED` for a fixed one.
+        #[test]
+        #[ignore = "release check"]
+        fn evaluator_agrees_with_the_oracle(
+            texts in texts(),
+            asks in prop::collection::vec(ask(), 8),
+        ) {
+            prop_assert_eq!(difference(&texts, &asks), None);
+        }
+    }
 }

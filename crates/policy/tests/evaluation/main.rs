@@ -10,6 +10,7 @@
 mod backwards;
 mod case;
 mod compare;
+mod corpus;
 mod differential;
 mod explained;
 mod generate;

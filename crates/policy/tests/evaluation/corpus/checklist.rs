@@ -5,7 +5,7 @@ use std::{
     fs,
 };
 
-use crate::{reports, testdata};
+use super::{reports, testdata};
 
 /// Entries by slug, in groups.
 type Checklist = BTreeMap<String, BTreeMap<String, String>>;

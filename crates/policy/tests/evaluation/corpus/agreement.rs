@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use tidegate_policy::{ComposedPolicies, PolicyType, authorize, explain};
 
-use crate::{files, load, naive, oracle::decide};
+use super::{files, load, naive};
+use crate::oracle::decide;
 
 #[test]
 fn every_way_to_decide_gives_one_effect() {

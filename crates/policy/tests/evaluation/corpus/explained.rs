@@ -1,4 +1,5 @@
-//! What people are told, in whole texts: `TIDEGATE_UPDATE=1 cargo test -p tidegate-policy --test corpus` writes them anew.
+//! Golden texts of explanations. To regenerate them, run
+//! `TIDEGATE_UPDATE=1 cargo test -p tidegate-policy --test evaluation corpus::explained`.
 
 use std::{collections::BTreeSet, fs};
 

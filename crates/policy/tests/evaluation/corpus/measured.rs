@@ -4,7 +4,7 @@ use std::fs;
 
 use tidegate_policy::cases::CaseFile;
 
-use crate::{load, testdata};
+use super::{load, testdata};
 
 #[test]
 fn decisions_are_those_that_were_measured() {

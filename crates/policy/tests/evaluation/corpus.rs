@@ -1,20 +1,5 @@
 //! The corpus of cases written from AWS's documentation, against the engine and against the naive evaluator.
 
-#![allow(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    clippy::panic,
-    reason = "a test that meets what it did not expect must fail, and says where"
-)]
-
-#[path = "../evaluation/case.rs"]
-#[allow(dead_code, reason = "the generated cases use all of it, the written ones a part")]
-mod case;
-#[path = "../evaluation/language.rs"]
-mod language;
-#[path = "../evaluation/oracle.rs"]
-mod oracle;
-
 mod agreement;
 mod checklist;
 mod explained;

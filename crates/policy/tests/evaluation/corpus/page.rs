@@ -4,7 +4,7 @@ use std::{fs, path::Path};
 
 use tidegate_policy::cases;
 
-use crate::load;
+use super::load;
 
 fn page() -> String {
     fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/policy-tests.md"))
