@@ -13,9 +13,7 @@ use tidegate_model::{
     region::CLOCK_SKEW_MAX_MILLIS,
     version::{FOUND_ENTITIES, VOTERS_SPEAK},
 };
-use tidegate_policy::{
-    AccountId, Action, Arn, Context, Decision, Organization, Request, UnixMillis,
-};
+use tidegate_policy::{AccountId, Arn, Context, Decision, Organization, UnixMillis};
 use tidegate_replica::GroupId;
 
 use crate::{Denial, Reason, ServiceError, View, check_standing, federation};
@@ -328,22 +326,4 @@ pub(crate) fn check_principal(
         need = need.with(&format!("iam:ResourceTag/{key}"), &**value);
     }
     check_needs(caller, &[need])
-}
-
-/// The same for an action that is known already, without a line in the log: decisions ask it for
-/// every question.
-pub fn check_action(caller: &Caller, action: &Action, resource: &str) -> Result<(), ServiceError> {
-    let request = Request {
-        organization: caller.organization.as_deref(),
-        ..Request::new(&caller.resolved.principal, action, resource, &caller.context)
-    };
-    let decision = caller.resolved.authorize(&request);
-    if let Some(witness) = caller.witness {
-        witness(&action.to_string(), resource, &decision);
-    }
-    match decision.denied_sentence(&request) {
-        Some(sentence) => Err(ServiceError::new(Reason::AccessDenied, sentence)
-            .denying(Denial::new(&request, &decision))),
-        None => Ok(()),
-    }
 }
