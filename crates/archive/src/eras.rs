@@ -7,7 +7,12 @@ use std::collections::BTreeMap;
 
 use rusqlite::Connection;
 
-use crate::{Archive, Format, Result, ids, lists, rows, run, runs, value, write::EPOCH_WEIGHT};
+use crate::{
+    Archive, ArchiveError, Result, ids, lists, rows, run, runs,
+    table::{ERAS, LISTS, SUMMARIES, TERMS, Table},
+    value,
+    write::EPOCH_WEIGHT,
+};
 
 /// Epochs of an era. Each has a bit of a `u32`.
 const ERA: u64 = if cfg!(test) { 2 } else { 32 };
@@ -29,22 +34,25 @@ fn posting(epoch: u64, row: u64, place: u8) -> Posting {
 /// A bit for each epoch of an era that may have an event with all terms.
 fn epochs_with(db: &mut Connection, era: u64, terms: &[i64]) -> Result<u64> {
     let db = db.transaction()?;
-    if value::<u64>(&db, "SELECT era FROM eras WHERE era = ? AND next_term IS NULL", [era])?
-        .is_none()
-    {
+    if ERAS.get(&db, "era = ?", [era])?.is_none_or(|next_term| !next_term.is_empty()) {
         return Ok(u64::MAX);
     }
+    // The summary may lack an epoch whose index was dropped.
+    let sql = "SELECT epoch FROM epochs WHERE epoch >= ? AND epoch < ? AND NOT is_indexed";
+    let unindexed = rows::<(u64,)>(&db, sql, (era * ERA, (era + 1) * ERA))?;
+    let unindexed = unindexed.iter().fold(0, |bits, (epoch,)| bits | 1 << (epoch % ERA));
     // A search for an id has no other term.
     let of_id = if let [term] = terms { runs::epochs_with(&db, era, *term)? } else { 0 };
-    Ok(u64::from(of_id) | epochs_of_postings(&db, era, terms)?)
+    Ok(unindexed | u64::from(of_id) | epochs_of_postings(&db, era, terms)?)
 }
 
 /// The same by the rows of the terms alone.
 fn epochs_of_postings(db: &Connection, era: u64, terms: &[i64]) -> Result<u64> {
     let mut lists = Vec::new();
     for term in terms {
-        let sql = "SELECT postings FROM summaries WHERE era = ? AND term = ?";
-        let Some(list) = value::<Vec<u8>>(db, sql, (era, term))? else { return Ok(0) };
+        let Some(list) = SUMMARIES.get(db, "era = ? AND term = ?", (era, term))? else {
+            return Ok(0);
+        };
         lists.extend((!list.is_empty()).then_some(list));
     }
     let mut lists: Vec<&[Posting]> = lists.iter().map(|list| list.as_chunks().0).collect();
@@ -59,12 +67,14 @@ fn epochs_of_postings(db: &Connection, era: u64, terms: &[i64]) -> Result<u64> {
 pub(crate) struct Sieve(BTreeMap<u64, u64>);
 
 impl Sieve {
-    /// False if no event of an indexed epoch has all terms.
+    /// Returns `false` if an intact summary shows that no event of the epoch has all terms.
     pub(crate) fn passes(&mut self, archive: &Archive, epoch: u64, terms: &[i64]) -> Result<bool> {
         let era = epoch / ERA;
         let bits = match self.0.get(&era) {
             Some(bits) => *bits,
-            None => epochs_with(&mut archive.reader(), era, terms)?,
+            None => archive
+                .if_intact(epochs_with(&mut archive.reader(), era, terms))?
+                .unwrap_or(u64::MAX),
         };
         self.0.insert(era, bits);
         Ok(bits >> (epoch % ERA) & 1 == 1)
@@ -73,8 +83,22 @@ impl Sieve {
 
 /// Drops a term that only a deleted block had.
 pub(crate) fn forget(db: &Connection, epoch: u64, term: i64) -> Result<()> {
-    let sql = "DELETE FROM summaries WHERE era = ? AND term = ? AND length(postings) = ?";
-    run(db, sql, (epoch / ERA, term, size_of::<Posting>())).map(drop)
+    let key = (epoch / ERA, term);
+    match SUMMARIES.get(db, "era = ? AND term = ?", key) {
+        Ok(Some(postings)) if postings.len() == size_of::<Posting>() => {
+            run(db, "DELETE FROM summaries WHERE era = ? AND term = ?", key).map(drop)
+        }
+        // A damaged row stays, so that searches keep noticing it.
+        Ok(_) | Err(ArchiveError::DamagedIndex) => Ok(()),
+        Err(error) => Err(error),
+    }
+}
+
+fn drop_summary(db: &Connection, era: u64) -> Result<()> {
+    for table in ["summaries", "runs", "eras"] {
+        run(db, &format!("DELETE FROM {table} WHERE era = ?"), [era])?;
+    }
+    Ok(())
 }
 
 /// Drops the summary of one era that has no indexed epoch left. False if there was none.
@@ -82,17 +106,20 @@ pub(crate) fn expire(db: &Connection) -> Result<bool> {
     let sql = "SELECT era FROM eras WHERE NOT EXISTS (
         SELECT 1 FROM epochs WHERE is_indexed AND epoch >= era * ?1 AND epoch < (era + 1) * ?1) LIMIT 1";
     let Some(era) = value::<u64>(db, sql, [ERA])? else { return Ok(false) };
-    run(db, "DELETE FROM summaries WHERE era = ?", [era])?;
-    run(db, "DELETE FROM runs WHERE era = ?", [era])?;
-    run(db, "DELETE FROM eras WHERE era = ?", [era])?;
+    drop_summary(db, era)?;
     Ok(true)
 }
 
 /// The era to work on, and its next term. It begins with the newest one that is over.
-fn unfinished(db: &Connection) -> Result<Option<(u64, i64)>> {
-    let sql = "SELECT era, next_term FROM eras WHERE next_term IS NOT NULL LIMIT 1";
-    if let Some(begun) = rows(db, sql, [])?.pop() {
-        return Ok(Some(begun));
+fn unfinished(archive: &Archive, db: &Connection) -> Result<Option<(u64, i64)>> {
+    let sql = "SELECT era FROM eras WHERE length(next_term) > 0 LIMIT 1";
+    if let Some(era) = value::<u64>(db, sql, [])? {
+        let next_term = archive.if_intact(ERAS.get(db, "era = ?", [era]))?.flatten();
+        if let Some(next_term) = next_term.as_ref().and_then(|bytes| bytes.first_chunk()) {
+            return Ok(Some((era, i64::from_le_bytes(*next_term))));
+        }
+        // The progress is unknown, so the summary starts over.
+        drop_summary(db, era)?;
     }
     let sql = "SELECT epoch / ?1 FROM epochs WHERE is_indexed AND epoch < (SELECT max(epoch) FROM epochs) / ?1 * ?1
         AND epoch / ?1 NOT IN (SELECT era FROM eras) ORDER BY epoch DESC LIMIT 1";
@@ -103,7 +130,7 @@ fn unfinished(db: &Connection) -> Result<Option<(u64, i64)>> {
 }
 
 /// Adds the terms of an era from `from` on, as far as one step goes. Gives the last of them.
-fn step(db: &Connection, era: u64, from: i64, has_runs: bool) -> Result<i64> {
+fn step(archive: &Archive, db: &Connection, era: u64, from: i64) -> Result<i64> {
     let (epochs, mut upto) = (era * ERA..(era + 1) * ERA, ids::bucket_end(from));
     for epoch in epochs.clone() {
         for sql in [
@@ -115,7 +142,8 @@ fn step(db: &Connection, era: u64, from: i64, has_runs: bool) -> Result<i64> {
     }
     let mut bucket = Vec::new();
     for epoch in epochs.clone() {
-        let found = ids::within(db, epoch, &(from..=upto))?.into_iter();
+        let found =
+            archive.or_drop_index(db, epoch, ids::within(db, epoch, &(from..=upto)))?.into_iter();
         bucket.extend(found.map(|(term, row, place)| (term, posting(epoch, row, place))));
     }
     bucket.sort_unstable();
@@ -123,36 +151,34 @@ fn step(db: &Connection, era: u64, from: i64, has_runs: bool) -> Result<i64> {
     upto = bucket.get(STEP_IDS).map_or(upto, |(term, _)| *term);
     let mut postings = BTreeMap::<i64, Vec<Posting>>::new();
     let due = bucket.into_iter().take_while(|(term, _)| *term <= upto);
-    if has_runs {
-        runs::insert(db, era, due.map(|(term, [epoch, ..])| (term, 1 << epoch)))?;
-    } else {
-        due.for_each(|(term, posting)| postings.entry(term).or_default().push(posting));
-    }
+    runs::insert(db, era, due.map(|(term, [epoch, ..])| (term, 1 << epoch)))?;
     for epoch in epochs {
-        let sql = "SELECT term, row, places FROM terms WHERE epoch = ? AND term BETWEEN ? AND ?";
-        for (term, row, places) in rows::<(i64, u64, Vec<u8>)>(db, sql, (epoch, from, upto))? {
+        let read = |table: Table<3>| {
+            let found = table.select(db, "epoch = ? AND term BETWEEN ? AND ?", (epoch, from, upto));
+            archive.or_drop_index(db, epoch, found)
+        };
+        for ([_, term, row], places) in read(TERMS)? {
+            let row = row.cast_unsigned();
             let list = postings.entry(term).or_default();
             if list.len() <= POSTINGS_MAX {
                 list.extend(places.into_iter().map(|place| posting(epoch, row, place)));
             }
         }
-        let sql = "SELECT term, first, items FROM lists WHERE epoch = ? AND term BETWEEN ? AND ?";
-        for (term, first, items) in rows::<(i64, u64, Vec<u8>)>(db, sql, (epoch, from, upto))? {
+        for ([_, term, first], items) in read(LISTS)? {
             let list = postings.entry(term).or_default();
-            for (row, packed) in lists::blocks_of(first, &items) {
+            for (row, packed) in lists::blocks_of(first.cast_unsigned(), &items) {
                 if list.len() <= POSTINGS_MAX {
                     list.extend(packed.places().into_iter().map(|at| posting(epoch, row, at)));
                 }
             }
         }
     }
-    let mut add = db.prepare_cached("INSERT INTO summaries VALUES (?, ?, ?)")?;
     for (term, mut list) in postings {
         if list.len() > POSTINGS_MAX {
             list.clear();
         }
         list.sort_unstable();
-        add.execute((era, term, list.as_flattened()))?;
+        SUMMARIES.put(db, [era.cast_signed(), term], list.as_flattened())?;
     }
     Ok(upto)
 }
@@ -162,9 +188,9 @@ impl Archive {
     pub fn summarize(&self) -> Result<bool> {
         let mut db = self.writer.lock();
         let db = db.transaction()?;
-        let Some((era, from)) = unfinished(&db)? else { return Ok(false) };
-        let next = step(&db, era, from, self.writes(Format::Runs))?.checked_add(1);
-        run(&db, "REPLACE INTO eras VALUES (?, ?)", (era, next))?;
+        let Some((era, from)) = unfinished(self, &db)? else { return Ok(false) };
+        let next = step(self, &db, era, from)?.checked_add(1).map(i64::to_le_bytes);
+        ERAS.put(&db, [era.cast_signed()], next.as_ref().map_or(&[], |term| term))?;
         db.commit()?;
         Ok(true)
     }

@@ -8,7 +8,7 @@ use core::ops::RangeInclusive;
 
 use rusqlite::Connection;
 
-use crate::{Result, rows, run};
+use crate::{Result, table::IDS};
 
 /// A block with fewer events has its ids in `terms`.
 pub(crate) const EVENTS_MIN: usize = if cfg!(test) { 4 } else { 32 };
@@ -33,8 +33,8 @@ pub(crate) fn insert(db: &Connection, epoch: u64, row: i64, ids: &[i64]) -> Resu
             items.extend_from_slice(&term.to_le_bytes());
             items.push(*place);
         }
-        let number = bucket.first().map(|(term, _)| term >> LOW_BITS);
-        run(db, "INSERT INTO ids VALUES (?, ?, ?, ?)", (epoch, number, row, &items))?;
+        let number = bucket.first().map_or(0, |(term, _)| term >> LOW_BITS);
+        IDS.put(db, [epoch.cast_signed(), number, row], &items)?;
     }
     Ok(())
 }
@@ -45,9 +45,10 @@ pub(crate) fn within(
     epoch: u64,
     terms: &RangeInclusive<i64>,
 ) -> Result<Vec<(i64, u64, u8)>> {
-    let sql = "SELECT row, items FROM ids WHERE epoch = ? AND bucket = ?";
+    let bucket = terms.start() >> LOW_BITS;
     let mut found = Vec::new();
-    for (row, items) in rows::<(u64, Vec<u8>)>(db, sql, (epoch, terms.start() >> LOW_BITS))? {
+    for ([.., row], items) in IDS.select(db, "epoch = ? AND bucket = ?", (epoch, bucket))? {
+        let row = row.cast_unsigned();
         let items: &[Item] = items.as_chunks().0;
         let all = items.iter().map(|[term @ .., place]| (i64::from_le_bytes(*term), row, *place));
         found.extend(all.filter(|(term, ..)| terms.contains(term)));

@@ -7,6 +7,7 @@
 //! Invariants:
 //! - a block, its index and the facts that come with it are stored together, and durably;
 //! - a block is stored once, and its row never names another one;
+//! - an index row that fails its checksum is never used: the query reads the blocks instead;
 //! - memory does not grow with the trail.
 
 mod eras;
@@ -15,39 +16,29 @@ mod lists;
 mod notes;
 mod recent;
 mod runs;
+mod schema;
 mod search;
 mod signers;
+mod table;
 #[cfg(test)]
 mod tests;
 mod write;
 
+use core::ops::RangeInclusive;
 use std::{
     collections::BTreeSet,
     path::Path,
-    sync::atomic::{AtomicU32, Ordering},
+    sync::atomic::{AtomicBool, Ordering},
 };
 
 use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use prost::Message as _;
 use rusqlite::{Connection, OptionalExtension as _, Params, Row};
-use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Name};
+use tidegate_audit::{Attribute, BadBlock, Block, Event, Found, Index, Name};
 
 pub use notes::KnownDigest;
 pub use search::{Cursor, Page};
-
-/// The formats of the file. Each makes writes cheaper, and a build that does not know it refuses the file.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Format {
-    /// Each id has a row.
-    Rows = 1,
-    /// The ids of large blocks stand in buckets. Builds know it from apply version 8 on.
-    Buckets = 2,
-    /// A summary has those ids in runs. Builds know it from apply version 9 on.
-    Runs = 3,
-    /// The other terms of large blocks stand in lists. Builds know it from apply version 10 on.
-    Lists = 4,
-}
 
 /// One call of [`Archive::events`] looks at so many blocks.
 const BLOCKS_AT_ONCE: u32 = 4_096;
@@ -64,9 +55,21 @@ pub enum ArchiveError {
     /// A block can't be decoded.
     #[error(transparent)]
     Block(#[from] BadBlock),
-    /// A newer build has written the file.
-    #[error("the audit trail has format {0}, which this build does not know")]
-    Format(u32),
+    /// An index row failed its checksum. Queries handle this by reading the blocks.
+    #[error("a row of the audit search index is damaged")]
+    DamagedIndex,
+    /// The file was created by an incompatible build or by another program.
+    #[error(
+        "unsupported audit log schema (SQLite application id {application_id:#x}, version \
+         {version}); the file was not modified: open it with the build that created it, or move \
+         it away to start with an empty audit log"
+    )]
+    Schema {
+        /// The file's `PRAGMA application_id`.
+        application_id: i32,
+        /// The file's `PRAGMA user_version`.
+        version: i32,
+    },
 }
 
 type Result<T> = core::result::Result<T, ArchiveError>;
@@ -81,8 +84,8 @@ pub struct Archive {
     /// Searches use it, so that they hold up no write. An archive in memory has none.
     reader: Option<Mutex<Connection>>,
     recent: Mutex<recent::Recent>,
-    /// The number of its [`Format`].
-    format: AtomicU32,
+    /// Set when an index row fails its checksum.
+    index_damaged: AtomicBool,
 }
 
 /// All rows of a query.
@@ -119,31 +122,65 @@ fn block(db: &Connection, row: u64) -> Result<Option<Block>> {
     Ok(Some(block.ok_or(ArchiveError::Damaged(row))?))
 }
 
-/// The next rows behind `after`, each with true if it may have an event of the account from `since` on.
+/// Computes the index of a block from its events. `None`: the block has expired.
+fn reindex(db: &Connection, row: u64) -> Result<Option<Index>> {
+    let opened = match block(db, row) {
+        Err(ArchiveError::Damaged(_)) => return Err(ArchiveError::DamagedIndex),
+        block => block?.map(Block::open).transpose().map_err(|_| ArchiveError::DamagedIndex)?,
+    };
+    Ok(opened.map(|opened| opened.index))
+}
+
+/// Returns the rows of an epoch's blocks, within a range, that have an event of the account.
+fn rows_of_account(
+    db: &Connection,
+    epoch: u64,
+    within: &RangeInclusive<u64>,
+    account: u64,
+) -> Result<BTreeSet<u64>> {
+    let mut found = BTreeSet::new();
+    for term in ["Management", "Data"].map(|name| Attribute::Category.term(account, name)) {
+        let condition = "epoch = ? AND term = ? AND row BETWEEN ? AND ?";
+        let small =
+            table::TERMS.select(db, condition, (epoch, term, within.start(), within.end()))?;
+        found.extend(small.into_iter().map(|([.., row], _)| row.cast_unsigned()));
+        lists::visit(db, (epoch, term), within, |row, _| {
+            found.insert(row);
+        })?;
+    }
+    Ok(found)
+}
+
+/// Returns the next block rows after `after`, each with `true` if it may have an event of the
+/// account from `since` on.
 fn blocks_of_account(
-    db: &mut Connection,
+    archive: &Archive,
     (after, upto): (u64, u64),
     account: u64,
     since: u64,
 ) -> Result<Vec<(u64, bool)>> {
+    let mut db = archive.reader();
     let db = db.transaction()?;
-    let [management, data] =
-        ["Management", "Data"].map(|name| Attribute::Category.term(account, name));
-    let sql = "SELECT row, epoch, blocks.newest >= ?7, ?3 = 0 OR NOT is_indexed OR EXISTS (
-            SELECT 1 FROM terms WHERE terms.epoch = blocks.epoch AND term IN (?4, ?5) AND terms.row = blocks.row)
-        FROM blocks CROSS JOIN epochs USING (epoch) WHERE row > ?1 AND row <= ?2 ORDER BY row LIMIT ?6";
-    let blocks: Vec<(u64, u64, bool, bool)> =
-        rows(&db, sql, (after, upto, account, management, data, BLOCKS_AT_ONCE, since))?;
-    let unknown = blocks.iter().filter(|(.., is_new, has_term)| *is_new && !has_term);
-    let (epochs, mut listed): (BTreeSet<_>, _) =
-        (unknown.map(|(_, epoch, ..)| *epoch).collect(), BTreeSet::new());
-    for key in epochs.into_iter().flat_map(|epoch| [(epoch, management), (epoch, data)]) {
-        lists::visit(&db, key, &(after..=upto), |row, _| {
-            listed.insert(row);
-        })?;
+    let sql = "SELECT row, epoch, blocks.newest >= ?, is_indexed FROM blocks
+        CROSS JOIN epochs USING (epoch) WHERE row > ? AND row <= ? ORDER BY row LIMIT ?";
+    let blocks: Vec<(u64, u64, bool, bool)> = rows(&db, sql, (since, after, upto, BLOCKS_AT_ONCE))?;
+    let mut wanted = Vec::new();
+    for of_epoch in blocks.chunk_by(|one, other| one.1 == other.1) {
+        let Some((&(first, epoch, _, is_indexed), &(last, ..))) =
+            of_epoch.first().zip(of_epoch.last())
+        else {
+            continue;
+        };
+        let indexed = if is_indexed && account != 0 {
+            archive.if_intact(rows_of_account(&db, epoch, &(first..=last), account))?
+        } else {
+            None
+        };
+        wanted.extend(of_epoch.iter().map(|&(row, _, is_new, _)| {
+            (row, is_new && indexed.as_ref().is_none_or(|rows| rows.contains(&row)))
+        }));
     }
-    let judge = |(row, _, is_new, has_term)| (row, is_new && (has_term || listed.contains(&row)));
-    Ok(blocks.into_iter().map(judge).collect())
+    Ok(wanted)
 }
 
 impl Archive {
@@ -160,34 +197,27 @@ impl Archive {
         Self::over(Connection::open_in_memory()?)
     }
 
-    fn over(db: Connection) -> Result<Self> {
+    fn over(mut db: Connection) -> Result<Self> {
         db.set_prepared_statement_cache_capacity(64);
-        let format = value(&db, "PRAGMA user_version", [])?.unwrap_or(0);
-        if format > Format::Lists as u32 {
-            return Err(ArchiveError::Format(format));
-        }
-        if format == 0 {
-            db.execute_batch(include_str!("schema.sql"))?;
-        }
-        db.execute_batch(include_str!("eras.sql"))?;
+        schema::prepare(&mut db)?;
         // 8 MiB hold the index of the last epochs.
         db.execute_batch("PRAGMA cache_size = -8192; PRAGMA journal_size_limit = 16777216; PRAGMA temp_store = MEMORY")?;
-        let format = format.max(Format::Rows as u32).into();
-        Ok(Self { writer: Mutex::new(db), reader: None, recent: Mutex::default(), format })
+        let (recent, index_damaged) = Default::default();
+        Ok(Self { writer: Mutex::new(db), reader: None, recent, index_damaged })
     }
 
-    /// From now on it writes this format, unless it has a later one.
-    pub fn raise(&self, format: Format) -> Result<()> {
-        let db = self.writer.lock();
-        if !self.writes(format) {
-            db.pragma_update(None, "user_version", format as u32)?;
-            self.format.store(format as u32, Ordering::Release);
+    /// Returns `None`, and records the damage, if an index read failed its checksum.
+    fn if_intact<T>(&self, read: Result<T>) -> Result<Option<T>> {
+        if matches!(read, Err(ArchiveError::DamagedIndex)) {
+            self.index_damaged.store(true, Ordering::Relaxed);
+            return Ok(None);
         }
-        Ok(())
+        read.map(Some)
     }
 
-    fn writes(&self, format: Format) -> bool {
-        self.format.load(Ordering::Acquire) >= format as u32
+    /// Returns `true` if an index row has failed its checksum since the last call.
+    pub fn take_index_damage(&self) -> bool {
+        self.index_damaged.swap(false, Ordering::Relaxed)
     }
 
     fn reader(&self) -> MutexGuard<'_, Connection> {
@@ -270,7 +300,7 @@ impl Archive {
         (account, since): (u64, u64),
         bytes_max: usize,
     ) -> Result<(Vec<Found>, u64)> {
-        let listed = blocks_of_account(&mut self.reader(), (after, upto), account, since)?;
+        let listed = blocks_of_account(self, (after, upto), account, since)?;
         let (mut events, mut bytes, mut reached) = (Vec::new(), 0, upto);
         for (row, is_wanted) in listed {
             reached = row;

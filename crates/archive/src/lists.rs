@@ -10,7 +10,11 @@ use core::ops::RangeInclusive;
 use rusqlite::{Connection, Row};
 use tidegate_audit::Index;
 
-use crate::{ArchiveError, Result, block, ids, rows, run, value};
+use crate::{
+    Archive, Result, ids, reindex, run,
+    table::{self, LISTS},
+    value,
+};
 
 /// A block waits if it has at most so many terms for each event. That bounds the work of a merge.
 const TERMS_OF_EVENT: usize = 8;
@@ -99,11 +103,7 @@ fn encoded(row: u64, index: &Index) -> Waiting {
 }
 
 fn checksum((row, ids, terms): &Waiting) -> u32 {
-    let mut sum = crc32fast::Hasher::new();
-    for part in [&row.to_le_bytes()[..], &(ids.len() as u64).to_le_bytes(), ids, terms] {
-        sum.update(part);
-    }
-    sum.finalize()
+    table::checksum("waiting", &[row.cast_signed()], &[ids, terms])
 }
 
 /// Stores the whole index of a block in one row.
@@ -113,7 +113,8 @@ pub(crate) fn wait(db: &Connection, row: i64, index: &Index) -> Result<()> {
     run(db, sql, (row, checksum(&waiting), &waiting.1, &waiting.2)).map(drop)
 }
 
-/// The indexes of an epoch's waiting blocks within these rows. A damaged one is made anew from its block.
+/// Returns the indexes of an epoch's waiting blocks within these rows. A damaged one is rebuilt
+/// from its block; if that is damaged too, the result is `DamagedIndex`.
 fn waiting(db: &Connection, epoch: u64, within: &RangeInclusive<u64>) -> Result<Vec<Waiting>> {
     if last_epoch(db)? != Some(epoch) {
         return Ok(Vec::new());
@@ -130,11 +131,7 @@ fn waiting(db: &Connection, epoch: u64, within: &RangeInclusive<u64>) -> Result<
     for found in statement.query_map((within.start(), within.end()), read)? {
         all.extend(match found? {
             (_, Some(whole)) => Some(whole),
-            (row, None) => match block(db, row) {
-                // A block that is damaged too must not stop all writes.
-                Err(ArchiveError::Damaged(_)) => None,
-                block => block?.and_then(|block| Some(encoded(row, &block.open().ok()?.index))),
-            },
+            (row, None) => reindex(db, row)?.map(|index| encoded(row, &index)),
         });
     }
     Ok(all)
@@ -146,16 +143,15 @@ pub(crate) fn last_epoch(db: &Connection) -> Result<Option<u64>> {
 }
 
 /// Moves the terms of all waiting blocks into lists, and their ids into buckets.
-pub(crate) fn merge(db: &Connection) -> Result<()> {
+pub(crate) fn merge(archive: &Archive, db: &Connection) -> Result<()> {
     let Some(epoch) = last_epoch(db)? else { return Ok(()) };
-    let waiting = waiting(db, epoch, &ALL)?;
+    let waiting = archive.or_drop_index(db, epoch, waiting(db, epoch, &ALL))?;
     let mut all = Vec::new();
     for (row, ids, terms) in &waiting {
         ids::insert(db, epoch, row.cast_signed(), &ids_of(ids).collect::<Vec<_>>())?;
         all.extend(terms_of(terms).map(|(term, places)| (term, *row, places)));
     }
     all.sort_unstable();
-    let mut add = db.prepare_cached("INSERT INTO lists VALUES (?, ?, ?, ?)")?;
     let (mut all, mut list) = (all.into_iter().peekable(), Vec::new());
     while let Some((term, first, _)) = all.peek().copied() {
         list.clear();
@@ -167,7 +163,7 @@ pub(crate) fn merge(db: &Connection) -> Result<()> {
             places.put(&later.to_le_bytes(), &mut list);
             all.next();
         }
-        add.execute((epoch, term, first, &list))?;
+        LISTS.put(db, [epoch.cast_signed(), term, first.cast_signed()], &list)?;
     }
     run(db, "DELETE FROM waiting", []).map(drop)
 }
@@ -180,9 +176,10 @@ pub(crate) fn visit(
     within: &RangeInclusive<u64>,
     mut found: impl FnMut(u64, Packed<'_>),
 ) -> Result<()> {
-    let sql = "SELECT first, items FROM lists WHERE epoch = ? AND term = ? AND first <= ?";
-    for (first, list) in rows::<(u64, Vec<u8>)>(db, sql, (epoch, term, within.end()))? {
-        let blocks = blocks_of(first, &list).filter(|(row, _)| within.contains(row));
+    let condition = "epoch = ? AND term = ? AND first <= ?";
+    for ([.., first], list) in LISTS.select(db, condition, (epoch, term, within.end()))? {
+        let blocks =
+            blocks_of(first.cast_unsigned(), &list).filter(|(row, _)| within.contains(row));
         blocks.for_each(|(row, places)| found(row, places));
     }
     for (row, _, terms) in waiting(db, epoch, within)? {

@@ -4,7 +4,7 @@
 
 use rusqlite::Connection;
 
-use crate::{Result, value};
+use crate::{Result, table::RUNS};
 
 /// Ids of a row. A longer row would take a page of its own.
 const RUN_IDS: usize = if cfg!(test) { 3 } else { 80 };
@@ -24,23 +24,22 @@ pub(crate) fn insert(
         kept.1 |= if next.0 == kept.0 { next.1 } else { 0 };
         next.0 == kept.0
     });
-    let (mut add, mut items) =
-        (db.prepare_cached("INSERT INTO runs VALUES (?, ?, ?)")?, Vec::new());
+    let mut items = Vec::new();
     for run in ids.chunks(RUN_IDS) {
         items.clear();
         for (term, epochs) in run {
             items.extend_from_slice(&term.to_le_bytes());
             items.extend_from_slice(&epochs.to_le_bytes());
         }
-        add.execute((era, run.first().map(|(term, _)| *term), &items))?;
+        RUNS.put(db, [era.cast_signed(), run.first().map_or(0, |(term, _)| *term)], &items)?;
     }
     Ok(())
 }
 
 /// A bit for each epoch of an era whose buckets have this term.
 pub(crate) fn epochs_with(db: &Connection, era: u64, term: i64) -> Result<u32> {
-    let sql = "SELECT items FROM runs WHERE era = ? AND first <= ? ORDER BY first DESC LIMIT 1";
-    let items: Vec<u8> = value(db, sql, (era, term))?.unwrap_or_default();
+    let condition = "era = ? AND first <= ? ORDER BY first DESC LIMIT 1";
+    let items = RUNS.get(db, condition, (era, term))?.unwrap_or_default();
     let items: &[Item] = items.as_chunks().0;
     let found = items.iter().find_map(|item| item.strip_prefix(&term.to_le_bytes())?.first_chunk());
     Ok(found.copied().map_or(0, u32::from_le_bytes))

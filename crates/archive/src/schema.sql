@@ -1,7 +1,4 @@
 -- Times are milliseconds since the Unix epoch.
-PRAGMA auto_vacuum = INCREMENTAL;
-PRAGMA journal_mode = WAL;
-BEGIN;
 -- Blocks that arrived one after the other. `oldest` and `newest` are the times of their events,
 -- `began` is this node's own time.
 CREATE TABLE epochs (
@@ -16,10 +13,6 @@ CREATE TABLE blocks (
 CREATE INDEX blocks_by_epoch ON blocks (epoch);
 CREATE INDEX strangers ON blocks (node, newest) WHERE kind = 2;
 CREATE TABLE bodies (row INTEGER PRIMARY KEY, bytes BLOB);
--- `places` has a byte for each event of the block that has the term.
-CREATE TABLE terms (
-    epoch INTEGER, term INTEGER, row INTEGER, places BLOB, PRIMARY KEY (epoch, term, row)
-) WITHOUT ROWID;
 -- A second hash for one key stands beside the first.
 CREATE TABLE digests (
     account INTEGER, time INTEGER, sink TEXT, key TEXT, hash TEXT, row INTEGER,
@@ -32,5 +25,37 @@ CREATE TABLE statuses (
 );
 CREATE TABLE public_keys (key BLOB PRIMARY KEY, oldest INTEGER, newest INTEGER);
 CREATE TABLE facts (name TEXT PRIMARY KEY, value BLOB);
-PRAGMA user_version = 1;
-COMMIT;
+
+-- The search index. `checksum` covers the table's name, the row's key and its blobs (table.rs).
+
+-- Terms of small blocks, and of blocks with too many terms to wait for a merge. `places` has one
+-- byte for each event of the block that has the term.
+CREATE TABLE terms (
+    epoch INTEGER, term INTEGER, row INTEGER, places BLOB, checksum INTEGER,
+    PRIMARY KEY (epoch, term, row)
+) WITHOUT ROWID;
+-- The index of the last epoch's large blocks. `ids` has the term of each event's id. `terms` has
+-- an item for each other term: its eight bytes, a length, and that many places (32: a bitmap).
+CREATE TABLE waiting (row INTEGER PRIMARY KEY, checksum INTEGER, ids BLOB, terms BLOB);
+-- Those terms once their epoch is over. An item begins with two bytes: its block's row, less
+-- `first`.
+CREATE TABLE lists (
+    epoch INTEGER, term INTEGER, first INTEGER, items BLOB, checksum INTEGER,
+    PRIMARY KEY (epoch, term, first)
+) WITHOUT ROWID;
+-- The ids of large blocks. `items` has nine bytes for each event: its term and its place.
+CREATE TABLE ids (
+    epoch INTEGER, bucket INTEGER, row INTEGER, items BLOB, checksum INTEGER,
+    PRIMARY KEY (epoch, bucket, row)
+) WITHOUT ROWID;
+-- `next_term` is the first term that the era's summary lacks, in eight bytes; empty: it is complete.
+CREATE TABLE eras (era INTEGER PRIMARY KEY, next_term BLOB, checksum INTEGER);
+-- `postings` has three bytes for each event, in ascending order; empty: the term is too common.
+CREATE TABLE summaries (
+    era INTEGER, term INTEGER, postings BLOB, checksum INTEGER, PRIMARY KEY (era, term)
+) WITHOUT ROWID;
+-- The summary of `ids`. `first` is the smallest term of a row. `items` has twelve bytes for each
+-- id: its term, and a bit for each epoch of the era.
+CREATE TABLE runs (
+    era INTEGER, first INTEGER, items BLOB, checksum INTEGER, PRIMARY KEY (era, first)
+) WITHOUT ROWID;

@@ -9,7 +9,7 @@ use prost::Message as _;
 use rusqlite::Connection;
 use tidegate_audit::{Attribute, BadBlock, Event, Filter, Found};
 
-use crate::{Archive, Result, block, eras::Sieve, ids, lists, rows, value};
+use crate::{Archive, Result, block, eras::Sieve, ids, lists, rows, table::TERMS, value};
 
 /// A page ends early after so many blocks.
 const BLOCKS_OF_PAGE: usize = if cfg!(test) { 8 } else { 512 };
@@ -37,14 +37,14 @@ pub struct Page {
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Closed {
-    Epoch { epoch: u64, is_indexed: bool },
+    Epoch(u64),
     Block { row: u64, node: u64, places: Vec<u8> },
 }
 
 /// The events of an epoch that have a row with this term in `terms`.
 fn scan(db: &Connection, epoch: u64, term: i64) -> Result<Places> {
-    let sql = "SELECT row, places FROM terms WHERE epoch = ? AND term = ?";
-    Ok(rows(db, sql, (epoch, term))?.into_iter().collect())
+    let found = TERMS.select(db, "epoch = ? AND term = ?", (epoch, term))?;
+    Ok(found.into_iter().map(|([.., row], places)| (row.cast_unsigned(), places)).collect())
 }
 
 /// All events of an epoch that have a term.
@@ -84,7 +84,7 @@ impl Wanted {
 
 /// Keeps the events that also have this term.
 fn narrow(db: &Connection, epoch: u64, term: i64, found: &mut Places) -> Result<()> {
-    let sql = "SELECT places FROM terms WHERE epoch = ? AND term = ? AND row = ?";
+    let condition = "epoch = ? AND term = ? AND row = ?";
     let Some((first, last)) = found.keys().next().zip(found.keys().next_back()) else {
         return Ok(());
     };
@@ -95,7 +95,7 @@ fn narrow(db: &Connection, epoch: u64, term: i64, found: &mut Places) -> Result<
     })?;
     for (row, places) in &mut *found {
         let others = match known.remove(row) {
-            None if !has_scanned => value(db, sql, (epoch, term, row))?,
+            None if !has_scanned => TERMS.get(db, condition, (epoch, term, row))?,
             others => others,
         };
         let others = others.unwrap_or_default();
@@ -124,16 +124,21 @@ fn matching(db: &Connection, epoch: u64, wanted: &mut Wanted) -> Result<Option<P
 
 /// The blocks of an epoch that may hold a match between two times, with the places of those events.
 fn candidates(
-    db: &mut Connection,
+    archive: &Archive,
     epoch: u64,
     wanted: &mut Wanted,
     (from, to): (u64, u64),
 ) -> Result<Vec<(u64, Closed)>> {
     // Outside a transaction each probe would lock the file anew.
+    let mut db = archive.reader();
     let db = db.transaction()?;
-    // The index may have expired since the search began.
+    // Without an intact index, every block of the epoch is a candidate.
     let is_indexed = value(&db, "SELECT is_indexed FROM epochs WHERE epoch = ?", [epoch])?;
-    let mut found = if is_indexed == Some(true) { matching(&db, epoch, wanted)? } else { None };
+    let mut found = if is_indexed == Some(true) {
+        archive.if_intact(matching(&db, epoch, wanted))?.flatten()
+    } else {
+        None
+    };
     let mut blocks = Vec::new();
     if let Some(few) = found.as_ref().filter(|found| found.len() <= PROBES_MAX) {
         let sql =
@@ -186,11 +191,10 @@ impl Archive {
             last.min(*filter.times.end()).min(u64::MAX / 2),
         );
         let mut wanted = Wanted::of(filter);
-        let sql = "SELECT newest, epoch, is_indexed FROM epochs WHERE newest >= ? AND oldest <= ?";
+        let sql = "SELECT newest, epoch FROM epochs WHERE newest >= ? AND oldest <= ?";
         let epochs = rows(&self.reader(), sql, times)?.into_iter();
-        let mut heap: BinaryHeap<(u64, Closed)> = epochs
-            .map(|(newest, epoch, is_indexed)| (newest, Closed::Epoch { epoch, is_indexed }))
-            .collect();
+        let mut heap: BinaryHeap<(u64, Closed)> =
+            epochs.map(|(newest, epoch)| (newest, Closed::Epoch(epoch))).collect();
         let (mut best, mut opened) = (BTreeMap::<Cursor, Found>::new(), 0);
         let (mut of_nodes, mut sieve) = (BTreeMap::new(), Sieve::default());
         let rank = |found: &Found| (is_trusted(found.node), !found.is_recovered);
@@ -205,9 +209,9 @@ impl Archive {
             }
             let (row, node, places) = match closed {
                 Closed::Block { row, node, places } => (row, node, places),
-                Closed::Epoch { epoch, is_indexed } => {
-                    if !is_indexed || sieve.passes(self, epoch, &wanted.terms)? {
-                        heap.extend(candidates(&mut self.reader(), epoch, &mut wanted, times)?);
+                Closed::Epoch(epoch) => {
+                    if sieve.passes(self, epoch, &wanted.terms)? {
+                        heap.extend(candidates(self, epoch, &mut wanted, times)?);
                     }
                     continue;
                 }

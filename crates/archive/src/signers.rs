@@ -3,7 +3,7 @@
 use rusqlite::Connection;
 use tidegate_audit::{Event, Kind, id_term};
 
-use crate::{Archive, Result, ids, lists, rows, value};
+use crate::{Archive, Result, ids, lists, reindex, rows, table::TERMS, value};
 
 /// An event arrives at most so many milliseconds before its own time. If the clocks differ by more,
 /// a voter signs it a second time.
@@ -12,13 +12,14 @@ const EARLY_MILLIS: u64 = 600_000;
 /// An event that is asked for: the term of its id, its time, and its place in the answer.
 type Asked = (i64, u64, usize);
 
-/// The epochs that may have events between two times, each with the times of its own.
-fn epochs(db: &Connection, from: u64, to: u64) -> Result<Vec<(u64, u64, u64)>> {
+/// The epochs that may have events between two times, each with its own times and
+/// whether it has an index.
+fn epochs(db: &Connection, from: u64, to: u64) -> Result<Vec<(u64, u64, u64, bool)>> {
     // A block can claim any times, but an epoch that was over before an event does not have it.
     let sql = "SELECT epoch FROM epochs WHERE began < ? ORDER BY epoch DESC LIMIT 1";
     let first: u64 = value(db, sql, [from.saturating_sub(EARLY_MILLIS)])?.unwrap_or(0);
-    let sql =
-        "SELECT epoch, oldest, newest FROM epochs WHERE epoch >= ? AND newest >= ? AND oldest <= ?";
+    let sql = "SELECT epoch, oldest, newest, is_indexed FROM epochs
+        WHERE epoch >= ? AND newest >= ? AND oldest <= ?";
     rows(db, sql, (first, from, to))
 }
 
@@ -34,14 +35,33 @@ fn holding(db: &Connection, epoch: u64, asked: &[Asked]) -> Result<Vec<(u64, usi
         known.extend(waiting.iter().filter(|(term, ..)| (first..=last).contains(&term)));
         for (term, _, place) in bucket {
             found.extend(known.iter().filter(|id| id.0 == *term).map(|(_, row, _)| (*row, *place)));
-            let sql = "SELECT row FROM terms WHERE epoch = ? AND term = ?";
-            found.extend(rows(db, sql, (epoch, term))?.into_iter().map(|(row,)| (row, *place)));
+            let small = TERMS.select(db, "epoch = ? AND term = ?", (epoch, term))?;
+            found.extend(small.into_iter().map(|([.., row], _)| (row.cast_unsigned(), *place)));
         }
     }
     Ok(found)
 }
 
 impl Archive {
+    /// Computes [`holding`] from the blocks, for an epoch without an intact index. A damaged block
+    /// is skipped, so its events are signed again.
+    fn holding_unindexed(
+        &self,
+        db: &Connection,
+        epoch: u64,
+        asked: &[Asked],
+    ) -> Result<Vec<(u64, usize)>> {
+        let mut found = Vec::new();
+        for (row,) in rows(db, "SELECT row FROM blocks WHERE epoch = ?", [epoch])? {
+            let Some(index) = self.if_intact(reindex(db, row))?.flatten() else { continue };
+            for id in index.ids {
+                let from = asked.iter().skip(asked.partition_point(|(term, ..)| *term < id));
+                found.extend(from.take_while(|(term, ..)| *term == id).map(|it| (row, it.2)));
+            }
+        }
+        Ok(found)
+    }
+
     /// For each event, the nodes that have signed one with its id, and the kinds of their blocks.
     pub fn signers<'e>(
         &self,
@@ -57,10 +77,16 @@ impl Archive {
         let Some((from, to)) = times.clone().min().zip(times.max()) else { return Ok(signers) };
         let mut db = self.writer.lock();
         let db = db.transaction()?;
-        for (epoch, oldest, newest) in epochs(&db, from, to)? {
+        for (epoch, oldest, newest, is_indexed) in epochs(&db, from, to)? {
             let mut within = asked.clone();
             within.retain(|(_, time, _)| (oldest..=newest).contains(time));
-            for (row, place) in holding(&db, epoch, &within)? {
+            if within.is_empty() {
+                continue;
+            }
+            let indexed =
+                if is_indexed { self.if_intact(holding(&db, epoch, &within))? } else { None };
+            let blocks = indexed.map_or_else(|| self.holding_unindexed(&db, epoch, &within), Ok)?;
+            for (row, place) in blocks {
                 let found = rows(&db, "SELECT node, kind FROM blocks WHERE row = ?", [row])?;
                 let known = |(node, kind): (u64, i32)| (node, kind.try_into().unwrap_or_default());
                 if let Some(signers) = signers.get_mut(place) {

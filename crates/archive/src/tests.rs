@@ -5,6 +5,7 @@ use tidegate_audit::{Filter, Identity, Kind, Opened, id_term, uuid};
 
 use super::*;
 
+mod damage;
 mod merging;
 
 fn event(id: u16, time: u64) -> Event {
@@ -45,20 +46,10 @@ proptest! {
     fn pages_hold_each_match_once_and_in_order(
         arrivals in prop::collection::vec((0_u64..60, prop::collection::vec((0_u16..90, 0_u64..4), 1..12)), 1..40),
         limit in 1_usize..20, attributes in 0_usize..3, from in 0_u64..30, cold in 0_u64..90,
-        steps in 0_usize..12, buckets_from in 0_usize..20, runs_from in 0_usize..30,
-        lists_from in 0_usize..40,
+        steps in 0_usize..12,
     ) {
         let (archive, mut expected) = (Archive::in_memory().unwrap(), Vec::new());
-        for (at, (start, events)) in arrivals.into_iter().enumerate() {
-            if at == buckets_from {
-                archive.raise(Format::Buckets).unwrap();
-            }
-            if at == runs_from {
-                archive.raise(Format::Runs).unwrap();
-            }
-            if at == lists_from {
-                archive.raise(Format::Lists).unwrap();
-            }
+        for (start, events) in arrivals {
             let events: Vec<_> = events.into_iter().map(|(id, later)| event(id, start + later)).collect();
             expected.extend(events.clone());
             archive.append(&blocks(1, Kind::Calls, events), &[], 100).unwrap();
@@ -73,7 +64,7 @@ proptest! {
             let found = all(&archive, &Filter { account: wanted.account, attributes, ..filter() }, 9);
             prop_assert!(found.iter().any(|found| found.event == *wanted));
             let signers = archive.signers([wanted].into_iter()).unwrap().concat();
-            prop_assert!(wanted.time < cold || signers.contains(&(1, Kind::Calls)));
+            prop_assert!(signers.contains(&(1, Kind::Calls)));
         }
         let named = [(Attribute::EventName, "Call1".to_owned()), (Attribute::Username, "USER4".to_owned())];
         let filter = Filter { times: from..=55, attributes: named[..attributes].to_vec(), ..filter() };
@@ -130,41 +121,29 @@ fn summaries_pass_over_epochs_without_a_match_and_expire_with_them() {
 
 #[test]
 fn ids_in_buckets_are_summarized_and_expire() {
-    // Runs begin before the summaries, within one, or never.
-    for runs_from in [0, 9, usize::MAX] {
-        let archive = Archive::in_memory().unwrap();
-        archive.raise(Format::Buckets).unwrap();
-        for epoch in 1..=4 {
-            let events = (0..64).map(|n| event(128 * epoch + 2 * n, epoch.into())).collect();
-            archive.append(&blocks(1, Kind::Calls, events), &[], 9).unwrap();
-        }
-        let count = |sql| value::<u64>(&archive.reader(), sql, []).unwrap().unwrap();
-        assert_eq!(count("SELECT count(*) FROM terms"), 4 * 16, "a block has 16 other terms");
-        for step in 0.. {
-            if step == runs_from {
-                archive.raise(Format::Runs).unwrap();
-            }
-            if !archive.summarize().unwrap() {
-                break;
-            }
-        }
-        let in_runs = count("SELECT coalesce(sum(length(items)), 0) / 12 FROM runs");
-        assert_eq!((in_runs == 3 * 64, in_runs == 0), (runs_from == 0, runs_from == usize::MAX));
-        for id in (0..512).step_by(2) {
-            let (term, mut sieve) = (id_term(1, &event(id, 0).id), eras::Sieve::default());
-            let opened = (1..=3).filter(|epoch| sieve.passes(&archive, *epoch, &[term]).unwrap());
-            assert!(opened.eq((id >= 128).then_some(u64::from(id / 128))), "id {id}");
-        }
-        while archive.expire(4, 0).unwrap() {}
-        assert_eq!(count("SELECT min(epoch) FROM ids"), 4);
-        assert_eq!(count("SELECT count(*) FROM runs"), 0);
+    let archive = Archive::in_memory().unwrap();
+    for epoch in 1..=4 {
+        let events = (0..64).map(|n| event(128 * epoch + 2 * n, epoch.into())).collect();
+        archive.append(&blocks(1, Kind::Calls, events), &[], 9).unwrap();
     }
+    let count = |sql| value::<u64>(&archive.reader(), sql, []).unwrap().unwrap();
+    assert_eq!(count("SELECT count(*) FROM lists"), 3 * 16, "a block has 16 other terms");
+    while archive.summarize().unwrap() {}
+    assert_eq!(count("SELECT sum(length(items)) / 12 FROM runs"), 3 * 64);
+    for id in (0..512).step_by(2) {
+        let (term, mut sieve) = (id_term(1, &event(id, 0).id), eras::Sieve::default());
+        let opened = (1..=3).filter(|epoch| sieve.passes(&archive, *epoch, &[term]).unwrap());
+        assert!(opened.eq((id >= 128).then_some(u64::from(id / 128))), "id {id}");
+    }
+    while archive.expire(4, 0).unwrap() {}
+    assert_eq!(count("SELECT count(*) FROM waiting"), 1);
+    assert_eq!(count("SELECT count(*) FROM ids"), 0);
+    assert_eq!(count("SELECT count(*) FROM runs"), 0);
 }
 
 #[test]
 fn a_run_names_each_epoch_that_has_an_id() {
     let archive = Archive::in_memory().unwrap();
-    archive.raise(Format::Runs).unwrap();
     // Epochs 2 and 3 are one era, and two nodes have signed the same events.
     for (node, first) in [(1, 128), (2, 0), (3, 0), (4, 256)] {
         let events = (0..64).map(|n| event(first + 2 * n, 7)).collect();
@@ -175,19 +154,6 @@ fn a_run_names_each_epoch_that_has_an_id() {
         let term = id_term(1, &event(id, 0).id);
         assert_eq!(runs::epochs_with(&archive.reader(), 1, term).unwrap(), 0b11);
     }
-}
-
-#[test]
-fn a_format_never_goes_back_and_a_later_one_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let open = || Archive::open(&folder.path().join("trail"), false);
-    assert!(!open().unwrap().writes(Format::Buckets));
-    for format in [Format::Lists, Format::Runs, Format::Buckets, Format::Rows] {
-        open().unwrap().raise(format).unwrap();
-        assert!(open().unwrap().writes(Format::Lists));
-    }
-    open().unwrap().writer.lock().pragma_update(None, "user_version", 5).unwrap();
-    assert!(matches!(open(), Err(ArchiveError::Format(5))));
 }
 
 #[test]
@@ -250,7 +216,6 @@ fn signers_are_found_in_all_epochs_that_were_not_over_before_the_event() {
     const HOUR: u64 = 3_600_000;
     let folder = tempfile::tempdir().unwrap();
     let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
-    open().raise(Format::Buckets).unwrap();
     let events: Vec<_> = (0..64).map(|id| event(id, 3 * HOUR)).collect();
     // Each block fills an epoch. The first one claims events of the future.
     for node in 1..=4 {
@@ -262,7 +227,8 @@ fn signers_are_found_in_all_epochs_that_were_not_over_before_the_event() {
     assert_eq!(open().signers(events.iter().chain([&event(64, 3 * HOUR)])).unwrap(), expected);
     assert_eq!(
         value(&open().reader(), "SELECT count(DISTINCT row) FROM ids", []).unwrap(),
-        Some(4)
+        Some(3),
+        "the last block still waits for its merge"
     );
 }
 

@@ -4,7 +4,9 @@ use prost::Message as _;
 use rusqlite::Connection;
 use tidegate_audit::{Kind, Opened};
 
-use crate::{Archive, Fact, Format, Result, block, eras, ids, lists, notes, rows, run, value};
+use crate::{
+    Archive, Fact, Result, block, eras, ids, lists, notes, rows, run, table::TERMS, value,
+};
 
 /// The weight of an epoch: its events, and some for each block. Its index then has about a megabyte,
 /// which one write may touch all over.
@@ -18,11 +20,17 @@ const EPOCHS_IN_MEMORY: u32 = 8;
 pub(crate) const STRANGERS_MAX: u32 = if cfg!(test) { 3 } else { 10_080 };
 
 /// Puts a block with these times into the last epoch, or begins one.
-fn epoch(db: &Connection, (oldest, newest): (u64, u64), weight: usize, now: u64) -> Result<u64> {
+fn epoch(
+    archive: &Archive,
+    db: &Connection,
+    (oldest, newest): (u64, u64),
+    weight: usize,
+    now: u64,
+) -> Result<u64> {
     let sql = "UPDATE epochs SET oldest = min(oldest, ?1), newest = max(newest, ?2), weight = weight + ?3
         WHERE epoch = (SELECT max(epoch) FROM epochs) AND is_indexed AND weight < ?5 AND abs(?4 - began) < ?6";
     if run(db, sql, (oldest, newest, weight, now, EPOCH_WEIGHT, EPOCH_MILLIS))? == 0 {
-        lists::merge(db)?;
+        lists::merge(archive, db)?;
         run(db, "INSERT INTO epochs VALUES (NULL, ?, ?, ?, ?, 1)", (now, oldest, newest, weight))?;
     }
     Ok(lists::last_epoch(db)?.unwrap_or_default())
@@ -34,7 +42,7 @@ fn insert(archive: &Archive, db: &Connection, opened: &Opened, now: u64) -> Resu
         return Ok(false);
     }
     let (oldest, newest) = index.times.unwrap_or((block.sealed, block.sealed));
-    let epoch = epoch(db, (oldest, newest), index.ids.len() + BLOCK_WEIGHT, now)?;
+    let epoch = epoch(archive, db, (oldest, newest), index.ids.len() + BLOCK_WEIGHT, now)?;
     run(
         db,
         "INSERT INTO blocks VALUES (NULL, ?, ?, ?, ?, ?, ?)",
@@ -42,18 +50,18 @@ fn insert(archive: &Archive, db: &Connection, opened: &Opened, now: u64) -> Resu
     )?;
     let row = db.last_insert_rowid();
     run(db, "INSERT INTO bodies VALUES (?, ?)", (row, block.encode_to_vec()))?;
-    let mut add = db.prepare_cached("INSERT INTO terms VALUES (?, ?, ?, ?)")?;
+    let add = |term, places: &[u8]| TERMS.put(db, [epoch.cast_signed(), term, row], places);
     let is_large = block.kind() == Kind::Calls && index.ids.len() >= ids::EVENTS_MIN;
-    if is_large && archive.writes(Format::Lists) && lists::may_wait(index) {
+    if is_large && lists::may_wait(index) {
         lists::wait(db, row, index)?;
-    } else if is_large && archive.writes(Format::Buckets) {
+    } else if is_large {
         ids::insert(db, epoch, row, &index.ids)?;
         for (term, places) in index.others() {
-            add.execute((epoch, term, row, places))?;
+            add(term, places)?;
         }
     } else {
         for (term, places) in index.terms() {
-            add.execute((epoch, term, row, places))?;
+            add(term, &places)?;
         }
     }
     notes::insert(db, row, opened)?;
@@ -82,7 +90,29 @@ fn trim_strangers(db: &Connection, node: u64) -> Result<()> {
     Ok(())
 }
 
+/// Deletes the index of an epoch. Queries then read all of its blocks.
+pub(crate) fn drop_index(db: &Connection, epoch: u64) -> Result<()> {
+    for table in ["terms", "ids", "lists"] {
+        run(db, &format!("DELETE FROM {table} WHERE epoch = ?"), [epoch])?;
+    }
+    if lists::last_epoch(db)? == Some(epoch) {
+        run(db, "DELETE FROM waiting", [])?;
+    }
+    run(db, "UPDATE epochs SET is_indexed = 0 WHERE epoch = ?", [epoch]).map(drop)
+}
+
 impl Archive {
+    /// Returns an index read that a write depends on. If the index is damaged, drops it and returns
+    /// nothing, so that the damage neither blocks the write nor spreads into its rows.
+    pub(crate) fn or_drop_index<T>(
+        &self,
+        db: &Connection,
+        epoch: u64,
+        read: Result<Vec<T>>,
+    ) -> Result<Vec<T>> {
+        self.if_intact(read)?.map_or_else(|| drop_index(db, epoch).map(|()| Vec::new()), Ok)
+    }
+
     /// Stores blocks and facts, all or none. Says of each block whether it is new.
     /// `now` is in milliseconds since the Unix epoch.
     pub fn append(&self, blocks: &[Opened], facts: &[Fact], now: u64) -> Result<Vec<bool>> {
@@ -112,13 +142,7 @@ impl Archive {
         let over: Option<u64> =
             value(&db, sql, (EPOCH_MILLIS, keep_from, self.reader.is_none(), EPOCHS_IN_MEMORY))?;
         for epoch in cold.into_iter().chain(over) {
-            for table in ["terms", "ids", "lists"] {
-                run(&db, &format!("DELETE FROM {table} WHERE epoch = ?"), [epoch])?;
-            }
-            if lists::last_epoch(&db)? == Some(epoch) {
-                run(&db, "DELETE FROM waiting", [])?;
-            }
-            run(&db, "UPDATE epochs SET is_indexed = 0 WHERE epoch = ?", [epoch])?;
+            drop_index(&db, epoch)?;
         }
         let had_summary = eras::expire(&db)?;
         if let Some(epoch) = over {

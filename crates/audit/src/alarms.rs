@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, net::IpAddr};
 
-use crate::{Failure, Glance, uuid};
+use crate::{Event, Failure, uuid};
 
 /// The name of an alarm's own event.
 pub const EVENT: &str = "Alarm";
@@ -107,19 +107,19 @@ fn hash(account: u64, text: &str) -> i64 {
 }
 
 /// The alarm for a change that has succeeded.
-fn of_change(event: &Glance<'_>, caller: &str) -> Option<(Rule, String)> {
-    let (rule, target) = match event.name {
-        "Quarantine" | "LiftQuarantine" => (Rule::Quarantine, event.resources().join(", ")),
-        _ => (Rule::AdministratorChanged, event.administrator?.to_owned()),
+fn of_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
+    let (rule, target) = match event.name.as_str() {
+        "Quarantine" | "LiftQuarantine" => (Rule::Quarantine, event.resources.join(", ")),
+        _ => (Rule::AdministratorChanged, event.facts.get(ADMINISTRATOR)?.clone()),
     };
     Some((rule, format!("{caller} called {} on {target}", event.name)))
 }
 
 /// True if a rule counts this event together with those of other nodes.
-pub(crate) fn counts_everywhere(event: &Glance<'_>) -> bool {
+pub(crate) fn counts_everywhere(event: &Event) -> bool {
     event.is_denied() && !event.is_data
         || event.name == Failure::EVENT
-        || event.tried_name.is_some()
+        || event.facts.contains_key(TRIED_NAME)
 }
 
 impl Watch {
@@ -136,8 +136,9 @@ impl Watch {
 
     /// Runs the rules on an event. The events of all nodes count, but a node raises alarms only for
     /// its own: `is_own`. `now` is in milliseconds since the Unix epoch.
-    pub fn observe(&mut self, event: &Glance<'_>, is_own: bool, now: u64) -> Vec<Alarm> {
-        let &Glance { ref who, name, address, account, tried_name: tried, .. } = event;
+    pub fn observe(&mut self, event: &Event, is_own: bool, now: u64) -> Vec<Alarm> {
+        let Event { identity: who, name, address, .. } = event;
+        let (account, tried) = (event.account, event.facts.get(TRIED_NAME));
         // A node that catches up sees the events of days within seconds.
         if !is_own && now.abs_diff(event.time) > WINDOW_MILLIS {
             return Vec::new();
@@ -152,7 +153,7 @@ impl Watch {
                 && !core::mem::replace(&mut window.is_raised, true)
         };
         let mut raised = Vec::new();
-        let caller = if who.arn.is_empty() { who.principal_id } else { who.arn };
+        let caller = if who.arn.is_empty() { &who.principal_id } else { &who.arn };
         if who.kind == "Root"
             && tried.is_none()
             && is_due(Rule::RootUsed, hash(account, address), "", 1)
@@ -162,7 +163,12 @@ impl Watch {
         if event.is_denied()
             && !event.is_data
             && !event.is_report
-            && is_due(Rule::ManyRefusals, hash(account, who.principal()), &uuid(event.id), REFUSALS)
+            && is_due(
+                Rule::ManyRefusals,
+                hash(account, who.principal()),
+                &uuid(&event.id),
+                REFUSALS,
+            )
         {
             raised.push((
                 Rule::ManyRefusals,
@@ -173,7 +179,7 @@ impl Watch {
             && is_due(
                 Rule::ManyNamesTried,
                 hash(0, &network(address)),
-                tried.unwrap_or(who.access_key),
+                tried.unwrap_or(&who.access_key),
                 NAMES,
             )
         {
@@ -182,10 +188,10 @@ impl Watch {
                 format!("{} failed to authenticate under {NAMES} names", network(address)),
             ));
         }
-        if let Some(network) = event.new_network
-            && is_due(Rule::DormantKeyUsed, hash(0, who.access_key), "", 1)
+        if let Some(network) = event.facts.get(NEW_NETWORK)
+            && is_due(Rule::DormantKeyUsed, hash(0, &who.access_key), "", 1)
         {
-            let key = who.access_key;
+            let key = &who.access_key;
             raised.push((
                 Rule::DormantKeyUsed,
                 format!("{key} of {caller} is used from {network} after {QUIET_DAYS} quiet days"),
@@ -196,7 +202,7 @@ impl Watch {
         }
         raised
             .into_iter()
-            .map(|(rule, message)| Alarm { rule, account, message, cause: uuid(event.id) })
+            .map(|(rule, message)| Alarm { rule, account, message, cause: uuid(&event.id) })
             .collect()
     }
 }
@@ -204,7 +210,6 @@ impl Watch {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Event;
 
     /// The places among 30 events, `apart` milliseconds each, at which alarms are raised.
     fn raised(rule: Rule, apart: u64, change: impl Fn(u8, &mut Event)) -> Vec<u8> {
@@ -218,8 +223,7 @@ mod tests {
             };
             change(*n, &mut event);
             // The first five are another node's.
-            let alarms =
-                watch.observe(&event.glance(), *n >= 5, WINDOW_MILLIS + u64::from(*n) * apart);
+            let alarms = watch.observe(&event, *n >= 5, WINDOW_MILLIS + u64::from(*n) * apart);
             assert!(alarms.iter().all(|alarm| alarm.rule == rule), "{alarms:?}");
             !alarms.is_empty()
         };

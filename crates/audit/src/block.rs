@@ -1,16 +1,18 @@
 //! The unit that a node signs, stores and passes on.
 
 use bytes::Bytes;
-use prost::Message;
+use prost::Message as _;
 use tidegate_authn::{NodeKey, merkle, verify_signature};
 
-use crate::{Event, Found, Glance, Index, alarms, event::RESOURCES_MAX, fields::put_bytes};
+use crate::{Event, Found, Index, alarms, codec, event::RESOURCES_MAX};
 
 const PURPOSE: &str = "tidegate audit block v1";
 /// A block takes no more events once they have this many bytes.
 const FULL_BYTES: usize = 256 << 10;
 /// Bytes of a block's contents, packed or not.
-const BYTES_MAX: usize = 512 << 10;
+pub(crate) const BYTES_MAX: usize = 512 << 10;
+/// Size limit of an encoded event. It also bounds the memory that decoding one takes.
+const EVENT_BYTES_MAX: usize = FULL_BYTES / 2;
 /// Numbers stay below this, so that readers of JSON and SQL take them as they are.
 const NUMBER_END: u64 = 1 << 53;
 
@@ -125,19 +127,20 @@ struct Part {
     index: Index,
 }
 
-/// Events on their way into blocks. They are held encoded: a decoded one has some forty allocations.
+/// Events on their way into blocks. They are encoded and indexed, but not yet signed.
 #[derive(Clone, Debug, Default)]
 pub struct Unsealed(Vec<Part>);
 
 impl Unsealed {
-    /// Adds an event, together with its encoding.
-    pub fn push(&mut self, event: &Glance<'_>, encoded: Bytes) {
+    /// Adds an event.
+    pub fn push(&mut self, event: &Event) {
         let has_room =
             |part: &Part| part.events.len() < Block::ITEMS_MAX && part.bytes < FULL_BYTES;
         if !self.0.last().is_some_and(has_room) {
             self.0.push(Part::default());
         }
         if let Some(part) = self.0.last_mut() {
+            let encoded = Bytes::from(event.encode_to_vec());
             part.index.add(event);
             part.bytes += encoded.len();
             part.events.push(encoded);
@@ -150,26 +153,13 @@ impl Unsealed {
     }
 }
 
-fn pack(message: &impl Message) -> Bytes {
-    lz4_flex::compress_prepend_size(&message.encode_to_vec()).into()
-}
-
-pub(crate) fn unpack<M: Message + Default>(bytes: &[u8]) -> Result<M, BadBlock> {
-    let (size, packed) = lz4_flex::block::uncompressed_size(bytes).map_err(|_| BadBlock)?;
-    if size.max(packed.len()) > BYTES_MAX {
-        return Err(BadBlock);
-    }
-    let plain = lz4_flex::decompress(packed, size).map_err(|_| BadBlock)?;
-    M::decode(Bytes::from(plain)).map_err(|_| BadBlock)
-}
-
 impl Block {
     /// Events of one block, and notes. A byte names an event's place.
     pub const ITEMS_MAX: usize = 256;
 
     /// A block like this one with these contents, not signed yet.
     pub fn holding(&self, contents: Contents) -> Opened {
-        Self { body: pack(&contents), ..self.clone() }.opened(contents)
+        Self { body: codec::compress(&contents), ..self.clone() }.opened(contents)
     }
 
     fn opened(self, contents: Contents) -> Opened {
@@ -179,16 +169,9 @@ impl Block {
 
     /// As many blocks like this one as the events need, numbered on from `first`.
     pub fn sealing(mut self, events: &Unsealed) -> Vec<Opened> {
-        let mut contents = Vec::new();
-        let seal = |Part { events, bytes, index }: &Part| {
-            // As `Contents` encodes them. Nobody reads them from the opened block again.
-            contents.clear();
-            contents.reserve(bytes + 4 * events.len());
-            for event in events {
-                put_bytes(&mut contents, 1, event);
-            }
-            let block =
-                Self { body: lz4_flex::compress_prepend_size(&contents).into(), ..self.clone() };
+        let seal = |Part { events, index, .. }: &Part| {
+            let contents = Contents { events: events.clone(), ..Contents::default() };
+            let block = Self { body: codec::compress(&contents), ..self.clone() };
             self.first += events.len() as u64;
             Opened { index: index.clone(), ..block.opened(Contents::default()) }
         };
@@ -199,7 +182,7 @@ impl Block {
     pub fn filled(self, events: Vec<Event>) -> Vec<Opened> {
         let mut unsealed = Unsealed::default();
         for event in events {
-            unsealed.push(&event.glance(), event.encode_to_vec().into());
+            unsealed.push(&event);
         }
         self.sealing(&unsealed)
     }
@@ -217,7 +200,7 @@ impl Block {
 
     /// Unpacks the contents.
     pub fn contents(&self) -> Result<Contents, BadBlock> {
-        unpack(&self.body)
+        codec::decompress(&self.body, BYTES_MAX)
     }
 
     /// An event of this block, with its place.
@@ -240,35 +223,38 @@ impl Block {
         let numbers = [self.node, self.first, self.sealed].into_iter();
         let numbers = numbers.chain(contents.digests.iter().flat_map(|d| [d.account, d.end]));
         let greatest = numbers.chain(contents.statuses.iter().map(|s| s.account)).max();
-        let is_short = contents.events.iter().all(|event| event.len() <= FULL_BYTES / 2);
-        if greatest >= Some(NUMBER_END) || !is_short {
+        if greatest >= Some(NUMBER_END) {
             return Err(BadBlock);
         }
         let (mut index, mut refusals) = (Index::default(), Vec::new());
         for encoded in &contents.events {
-            let event = Glance::read(encoded)?;
-            if !event.is_sound() {
-                return Err(BadBlock);
-            }
+            let event = Event::decode_checked(encoded)?;
             index.add(&event);
             if alarms::counts_everywhere(&event) {
-                refusals.push(Event::decode(&encoded[..]).map_err(|_| BadBlock)?);
+                refusals.push(event);
             }
         }
         Ok(Opened { name: self.name(), block: self, contents, index, refusals })
     }
 }
 
-impl Glance<'_> {
-    fn is_sound(&self) -> bool {
-        self.id.len() == 16 && self.time.max(self.account).max(self.who.issued) < NUMBER_END
-    }
-}
-
 impl Event {
+    /// Decodes an event from an untrusted source.
+    ///
+    /// # Errors
+    /// The event is too long, malformed, or not [within bounds](Self::is_sound).
+    pub fn decode_checked(encoded: &[u8]) -> Result<Self, BadBlock> {
+        if encoded.len() > EVENT_BYTES_MAX {
+            return Err(BadBlock);
+        }
+        Self::decode(encoded).ok().filter(Self::is_sound).ok_or(BadBlock)
+    }
+
     /// True if the event is within the bounds of a block.
     pub fn is_sound(&self) -> bool {
-        self.resources.len().max(self.checks.len()) <= RESOURCES_MAX && self.glance().is_sound()
+        self.id.len() == 16
+            && self.resources.len().max(self.checks.len()) <= RESOURCES_MAX
+            && self.time.max(self.account).max(self.identity.issued) < NUMBER_END
     }
 }
 
@@ -329,6 +315,10 @@ mod tests {
             of(Event::default(), 1),
             of(Event { time: u64::MAX, ..event() }, 1),
             of(Event { request: "x".repeat(60_000), ..event() }, 10),
+            of(Event { request: "x".repeat(EVENT_BYTES_MAX), ..event() }, 1),
+            of(Event { resources: vec![String::new(); RESOURCES_MAX + 1], ..event() }, 1),
+            of(Event { checks: vec![crate::Check::default(); RESOURCES_MAX + 1], ..event() }, 1),
+            Contents { events: vec![Bytes::from_static(b"\xff")], ..Contents::default() },
             Contents { statuses: vec![SinkStatus::default()], ..Contents::default() },
         ] {
             assert!(Block::default().holding(contents).block.open().is_err());

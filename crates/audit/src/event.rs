@@ -105,33 +105,28 @@ crate::messages! {
     }
 }
 
-/// The start of a text that a client chose.
-pub fn start_of(text: &str) -> &str {
-    text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default()
+impl Identity {
+    /// Returns the id under which budgets and alarms count the caller. All sessions of a role
+    /// share one.
+    pub fn principal(&self) -> &str {
+        if self.issuer_id.is_empty() { &self.principal_id } else { &self.issuer_id }
+    }
 }
 
-/// A copy of that start.
+/// Truncates client-supplied text to the length that an event stores.
 pub fn cut(text: &str) -> String {
-    start_of(text).to_owned()
+    text.get(..text.floor_char_boundary(TEXT_BYTES_MAX)).unwrap_or_default().to_owned()
 }
 
 /// Formats 16 bytes as a UUID.
 pub fn uuid(id: &[u8]) -> String {
-    with_uuid(id, str::to_owned)
-}
-
-/// The same without an allocation.
-pub fn with_uuid<T>(id: &[u8], read: impl FnOnce(&str) -> T) -> T {
-    const STARTS: [usize; 16] = [0, 2, 4, 6, 9, 11, 14, 16, 19, 21, 24, 26, 28, 30, 32, 34];
-    let digit = |number: u8| number + if number < 10 { b'0' } else { b'a' - 10 };
-    let (mut text, mut end) = ([b'-'; 36], 0);
-    for (byte, start) in id.iter().zip(STARTS) {
-        end = start + 2;
-        if let Some(pair) = text.get_mut(start..end) {
-            pair.copy_from_slice(&[digit(byte >> 4), digit(byte & 15)]);
+    let mut text = hex::encode(id.get(..16).unwrap_or(id));
+    for dash in [8, 13, 18, 23] {
+        if dash < text.len() {
+            text.insert(dash, '-');
         }
     }
-    read(text.get(..end).and_then(|text| str::from_utf8(text).ok()).unwrap_or_default())
+    text
 }
 
 /// The type of a resource, as `CloudTrail` names it.
@@ -256,5 +251,32 @@ impl Event {
             copy.request = serde_json::Value::Object(request).to_string();
         }
         Some(copy)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn uuid_has_the_standard_format() {
+        let id: Vec<u8> = (0xf0..=0xff).collect();
+        assert_eq!(uuid(&id), "f0f1f2f3-f4f5-f6f7-f8f9-fafbfcfdfeff");
+    }
+
+    #[test]
+    fn checks_and_resources_are_bounded_and_keep_the_last_decision() {
+        let check = |n: usize, effect: &str| Check {
+            resource: format!("arn:{n}"),
+            effect: effect.into(),
+            ..Check::default()
+        };
+        let mut event = Event::default();
+        (0..20).for_each(|n| event.add_check(check(n, "Allow")));
+        event.add_check(check(3, "ExplicitDeny"));
+        assert_eq!((event.checks.len(), event.resources.len()), (RESOURCES_MAX, RESOURCES_MAX));
+        assert!(!event.checks.contains(&check(3, "Allow")));
+        assert_eq!(event.checks.last(), Some(&check(3, "ExplicitDeny")));
+        assert_eq!(cut(&format!("x{}", "é".repeat(600))).len(), TEXT_BYTES_MAX - 1);
     }
 }

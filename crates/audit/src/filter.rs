@@ -2,12 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::{
-    Event, Glance,
-    event::{short_name, with_uuid},
-    record::source,
-    resource_type,
-};
+use crate::{Event, event::short_name, record::source, resource_type, uuid};
 
 /// An attribute of an event. The numbers are part of the stored terms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,7 +36,6 @@ pub enum Attribute {
 }
 
 /// One step of FNV-1a.
-#[inline]
 fn step(hash: u64, byte: u8) -> u64 {
     (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
 }
@@ -87,25 +81,23 @@ impl Attribute {
         step(hash, self as u8)
     }
 
-    fn visit(self, event: &Glance<'_>, mut value: impl FnMut(&str)) {
-        let who = &event.who;
+    fn visit(self, event: &Event, mut value: impl FnMut(&str)) {
+        let who = &event.identity;
         match self {
-            Self::EventId => with_uuid(event.id, value),
-            Self::EventName => value(event.name),
+            Self::EventId => value(&uuid(&event.id)),
+            Self::EventName => value(&event.name),
             Self::ReadOnly => value(if event.read_only { "true" } else { "false" }),
-            Self::Username => value(who.name),
-            Self::ResourceType => {
-                event.resources().iter().for_each(|arn| value(resource_type(arn)));
-            }
-            Self::ResourceName => event.resources().iter().for_each(|arn| value(arn)),
-            Self::EventSource => value(&source(event.service)),
-            Self::AccessKeyId => value(who.access_key),
-            Self::ErrorCode => value(event.error_code),
-            Self::SourceIpAddress => value(event.address),
+            Self::Username => value(&who.name),
+            Self::ResourceType => event.resources.iter().for_each(|arn| value(resource_type(arn))),
+            Self::ResourceName => event.resources.iter().for_each(|arn| value(arn)),
+            Self::EventSource => value(&source(&event.service)),
+            Self::AccessKeyId => value(&who.access_key),
+            Self::ErrorCode => value(&event.error_code),
+            Self::SourceIpAddress => value(&event.address),
             Self::Session if who.issued == 0 => {}
-            Self::Session => [who.name, who.access_key].into_iter().for_each(value),
+            Self::Session => [&*who.name, &who.access_key].into_iter().for_each(value),
             Self::Principal => {
-                [who.name, who.arn, who.issuer_arn, who.source_identity]
+                [&*who.name, &who.arn, &who.issuer_arn, &who.source_identity]
                     .into_iter()
                     .for_each(value);
             }
@@ -116,9 +108,7 @@ impl Attribute {
 
 /// The term that finds an event by its id.
 pub fn id_term(account: u64, id: &[u8]) -> i64 {
-    // A UUID has no slash and no capital letter.
-    let seed = Attribute::EventId.seed(account);
-    with_uuid(id, |id| id.bytes().fold(seed, step)).cast_signed()
+    Attribute::EventId.term(account, &uuid(id))
 }
 
 /// All that an archive needs to know of a block's events.
@@ -128,69 +118,38 @@ pub struct Index {
     pub times: Option<(u64, u64)>,
     /// The term of each event's id, in the order of the block.
     pub ids: Vec<i64>,
-    /// The other terms, each with its number in `places`.
-    others: BTreeMap<i64, usize>,
-    /// The ascending places of the events of each such term.
-    places: Vec<Vec<u8>>,
-    /// The values of the last event, in their order. The next one mostly has the same.
-    last: Vec<Seen>,
-}
-
-/// A value of an attribute in an account, and the number of its term in [`Index::places`].
-#[derive(Clone, Debug, Default)]
-struct Seen {
-    of: Option<(Attribute, u64)>,
-    value: String,
-    number: usize,
+    /// The other terms, each with the ascending places of its events.
+    others: BTreeMap<i64, Vec<u8>>,
 }
 
 impl Index {
     /// Adds the next event of the block.
-    pub(crate) fn add(&mut self, event: &Glance<'_>) {
+    pub(crate) fn add(&mut self, event: &Event) {
         let place = u8::try_from(self.ids.len()).unwrap_or(u8::MAX);
         let (oldest, newest) = self.times.unwrap_or((event.time, event.time));
         self.times = Some((oldest.min(event.time), newest.max(event.time)));
-        self.ids.push(id_term(event.account, event.id));
-        let mut turn = 0;
+        self.ids.push(id_term(event.account, &event.id));
         for (_, attribute) in Attribute::NAMED.iter().filter(|(_, a)| *a != Attribute::EventId) {
             attribute.visit(event, |value| {
-                if !value.is_empty() {
-                    self.add_value(turn, (*attribute, event.account), value, place);
-                    turn += 1;
+                if value.is_empty() {
+                    return;
+                }
+                let places = self.others.entry(attribute.term(event.account, value)).or_default();
+                if places.last() != Some(&place) {
+                    places.push(place);
                 }
             });
         }
     }
 
-    fn add_value(&mut self, turn: usize, of: (Attribute, u64), value: &str, place: u8) {
-        if turn == self.last.len() {
-            self.last.push(Seen::default());
-        }
-        let Some(seen) = self.last.get_mut(turn) else { return };
-        if seen.of != Some(of) || seen.value != value {
-            let number = *self.others.entry(of.0.term(of.1, value)).or_insert(self.places.len());
-            if number == self.places.len() {
-                self.places.push(Vec::new());
-            }
-            (seen.of, seen.number) = (Some(of), number);
-            value.clone_into(&mut seen.value);
-        }
-        if let Some(places) = self.places.get_mut(seen.number)
-            && places.last() != Some(&place)
-        {
-            places.push(place);
-        }
-    }
-
     /// All terms but those of ids, each with the ascending places of its events.
     pub fn others(&self) -> impl Iterator<Item = (i64, &[u8])> {
-        self.others.iter().filter_map(|(term, number)| Some((*term, &**self.places.get(*number)?)))
+        self.others.iter().map(|(term, places)| (*term, places.as_slice()))
     }
 
     /// All terms, each with the ascending places of its events.
     pub fn terms(&self) -> BTreeMap<i64, Vec<u8>> {
-        let mut all: BTreeMap<_, _> =
-            self.others().map(|(term, places)| (term, places.to_vec())).collect();
+        let mut all = self.others.clone();
         for (place, id) in (0..=u8::MAX).zip(&self.ids) {
             let places = all.entry(*id).or_default();
             if let Err(at) = places.binary_search(&place) {
@@ -215,10 +174,9 @@ pub struct Filter {
 impl Filter {
     /// True if the search finds the event.
     pub fn matches(&self, event: &Event) -> bool {
-        let glance = event.glance();
         let has = |(attribute, wanted): &(Attribute, String)| {
             let mut is_there = false;
-            attribute.visit(&glance, |value| {
+            attribute.visit(event, |value| {
                 is_there |= value.eq_ignore_ascii_case(wanted)
                     || short_name(value).eq_ignore_ascii_case(wanted);
             });

@@ -5,8 +5,7 @@ use std::path::Path;
 use tidegate_golden::{Form, check};
 
 use crate::{
-    Attribute, Block, Check, Contents, DigestNote, Event, Held, Identity, Pending, PendingRow,
-    SinkStatus,
+    Attribute, Block, Check, Contents, DigestNote, Event, Identity, Pending, PendingRow, SinkStatus,
 };
 
 #[test]
@@ -17,7 +16,6 @@ fn golden_blocks_are_read_and_written_unchanged() {
         Form::message::<Contents>(),
         Form::message::<DigestNote>(),
         Form::message::<Event>(),
-        Form::message::<Held>(),
         Form::message::<Identity>(),
         Form::message::<Pending>(),
         Form::message::<PendingRow>(),

@@ -18,30 +18,25 @@
 
 pub mod alarms;
 mod block;
+mod codec;
 mod event;
 mod failures;
-mod fields;
 pub mod files;
 mod filter;
-mod glance;
 #[cfg(test)]
 mod golden;
 pub mod members;
-mod packing;
 mod pending;
 mod record;
-mod sketch;
 
 pub use block::{BadBlock, Block, Contents, DigestNote, Kind, Name, Opened, SinkStatus, Unsealed};
-pub use event::{Check, Event, Identity, cut, resource_type, start_of, uuid, with_uuid};
+pub use event::{Check, Event, Identity, cut, resource_type, uuid};
 pub use failures::{Failure, Failures};
 pub use filter::{Attribute, Filter, Index, id_term};
-pub use glance::{Glance, Who};
-pub use pending::{Carried, Form, Held, Pending, PendingRow, PendingRows};
+pub use pending::{Pending, PendingRow, PendingRows};
 pub use record::Found;
-pub use sketch::{Number, Sketch, Text};
 
-/// Defines stored messages. Their tags never change.
+/// Defines stored messages.
 macro_rules! messages {
     ($($(#[$doc:meta])* $name:ident { $($(#[$field_doc:meta])* $field:ident : $type:ty = $attr:tt;)* })*) => {
         $($(#[$doc])* #[derive(Clone, PartialEq, Eq, prost::Message)]

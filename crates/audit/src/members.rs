@@ -10,8 +10,6 @@ use tidegate_policy::UnixMillis;
 
 /// Bytes of a request's members, and of an answer's. The longest policy fits beside the other members.
 const BYTES_MAX: usize = 24 << 10;
-/// Most members fit into so many bytes.
-const USUAL_BYTES: usize = 512;
 /// A longer text loses its runs of white space, so that padding can't push a policy out of its record.
 const PADDED_BYTES: usize = 8 << 10;
 /// A message repeats a withheld text if it holds so many of its first characters.
@@ -31,14 +29,6 @@ pub fn name(member: &str) -> String {
         first.make_ascii_lowercase();
     }
     name
-}
-
-/// A request of so many bytes fits into its record whatever its texts are: JSON writes at most six for one.
-pub const PLAIN_BYTES_MAX: usize = BYTES_MAX / 7;
-
-/// True if the sieve lets every text of this member through as it is, up to [`PLAIN_BYTES_MAX`].
-pub fn is_plain(name: &str) -> bool {
-    HARMLESS.contains(name) && name != "principal"
 }
 
 /// Formats a time as the records of IAM do. Those of STS have one more comma.
@@ -120,9 +110,7 @@ pub fn written(members: &Map<String, Value>) -> String {
     if members.is_empty() {
         return String::new();
     }
-    let mut whole = Vec::with_capacity(USUAL_BYTES);
-    let is_written = serde_json::to_writer(&mut whole, members).is_ok();
-    let whole = String::from_utf8(whole).ok().filter(|_| is_written).unwrap_or_default();
+    let whole = serde_json::to_string(members).unwrap_or_default();
     if whole.len() <= BYTES_MAX {
         return whole;
     }

@@ -1,21 +1,14 @@
-//! Events that are durable in a node's store before they are in its trail.
+//! Events that are durable in a log entry or the outbox, but not yet in the audit log.
 
 use bytes::Bytes;
-use prost::{Message as _, encoding::encode_varint, length_delimiter_len};
+use prost::Message as _;
 
-use crate::{
-    BadBlock, Event, block,
-    fields::{self, Field, put_bytes, put_number, put_with},
-    id_term,
-    packing::{PHRASES, pack},
-};
+use crate::{BadBlock, Event, block, codec, id_term};
 
-/// Bytes of a row that holds several events.
+/// Uncompressed size of a row with several events.
 const ROW_BYTES: usize = 48 << 10;
-/// Bytes of a row from one step of a busy group.
-const USUAL_ROW_BYTES: usize = 16 << 10;
-/// Entries of such a step.
-const USUAL_ENTRIES: usize = 64;
+/// Upper bound on the bytes that protobuf and LZ4 framing add to an event in a log entry.
+const FRAMING_BYTES: usize = 48;
 
 crate::messages! {
     /// An event that must not be lost.
@@ -30,25 +23,6 @@ crate::messages! {
         error_code: String = (string, tag = "4");
         /// Its message.
         error_message: String = (string, tag = "5");
-        /// In a log entry, in the place of `event`: the same, packed with LZ4.
-        packed: Bytes = (bytes = "bytes", tag = "6");
-        /// So many bytes at the start of the entry are the dictionary of `packed`.
-        command_bytes: u64 = (uint64, tag = "7");
-        /// True if fixed phrases stand before those bytes in the dictionary.
-        has_phrases: bool = (bool, tag = "8");
-        /// In a log entry: the event's [`id_term`]; 0: voters must copy the event out of the log.
-        id_term: u64 = (uint64, tag = "9");
-    }
-    /// A row of the store that names log entries with events.
-    Held {
-        /// The voter's time when it applied them, in milliseconds since the Unix epoch.
-        time: u64 = (uint64, tag = "1");
-        /// Their log indexes.
-        indexes: Vec<u64> = (uint64, repeated, tag = "2");
-        /// The node that was called for each.
-        nodes: Vec<u64> = (uint64, repeated, tag = "3");
-        /// The [`id_term`] of each event.
-        id_terms: Vec<i64> = (sfixed64, repeated, tag = "4");
     }
     /// A row of the store.
     PendingRow {
@@ -57,94 +31,33 @@ crate::messages! {
     }
 }
 
-/// Gathers events into rows. A voter unpacks each event of its log straight into its row.
+/// Splits events into outbox rows of bounded size.
 #[derive(Debug, Default)]
 pub struct PendingRows {
     full: Vec<Bytes>,
-    /// The last row, encoded and not packed yet.
-    open: Vec<u8>,
-    /// The phrases and the last command.
-    dictionary: Vec<u8>,
-    /// Bytes of the full rows before they were packed.
-    full_bytes: usize,
+    open: PendingRow,
+    open_bytes: usize,
 }
 
-/// The key of a message's first field, if that has a length.
-const FIRST_FIELD: u8 = 10;
-
 impl PendingRows {
-    /// Begins an item with all fields of `rest`, and with an event of `size` bytes that must follow.
-    /// Gives the item's start.
-    fn begin(&mut self, rest: &Pending, size: usize) -> usize {
-        let length = rest.encoded_len() + 1 + length_delimiter_len(size) + size;
-        if self.open.len() + length >= ROW_BYTES {
+    /// Adds an event.
+    pub fn push(&mut self, pending: Pending) {
+        let bytes = pending.encoded_len();
+        if self.open_bytes + bytes >= ROW_BYTES {
             self.close();
         }
-        let start = self.open.len();
-        self.open.reserve(length.max(USUAL_ROW_BYTES.saturating_sub(start)));
-        self.open.push(FIRST_FIELD);
-        encode_varint(length as u64, &mut self.open);
-        rest.encode_raw(&mut self.open);
-        self.open.push(FIRST_FIELD);
-        encode_varint(size as u64, &mut self.open);
-        start
+        self.open.events.push(pending);
+        self.open_bytes += bytes;
     }
 
     fn close(&mut self) {
-        if !self.open.is_empty() {
-            self.full.push(lz4_flex::compress_prepend_size(&self.open).into());
-            self.full_bytes += self.open.len();
-            self.open.clear();
+        if !self.open.events.is_empty() {
+            self.full.push(codec::compress(&core::mem::take(&mut self.open)));
+            self.open_bytes = 0;
         }
     }
 
-    /// Adds an encoded event. `rest` has the other fields.
-    pub fn add(&mut self, event: &[u8], rest: &Pending) {
-        self.begin(rest, event.len());
-        self.open.extend_from_slice(event);
-    }
-
-    /// Adds the event that a log entry carries, unless it has none, or one of more than `bytes_max`.
-    /// `rest` has the place and the refusal.
-    pub fn add_of_entry(
-        &mut self,
-        (entry, carried): (&[u8], Bytes),
-        bytes_max: usize,
-        rest: &mut Pending,
-    ) -> Option<()> {
-        let Pending { event, node, packed, command_bytes, has_phrases, .. } =
-            Pending::decode(carried).ok()?;
-        rest.node = node;
-        if packed.is_empty() {
-            return (1..=bytes_max).contains(&event.len()).then(|| self.add(&event, rest));
-        }
-        let command = entry.get(..usize::try_from(command_bytes).ok()?)?;
-        let sized = lz4_flex::block::uncompressed_size(&packed).ok();
-        let (size, packed) = sized.filter(|(size, _)| (1..=bytes_max).contains(size))?;
-        let start = self.begin(rest, size);
-        if self.dictionary.is_empty() {
-            self.dictionary.reserve(PHRASES.len() + 2 * command.len());
-            self.dictionary.extend_from_slice(PHRASES);
-        }
-        self.dictionary.truncate(PHRASES.len());
-        self.dictionary.extend_from_slice(command);
-        let dictionary = if has_phrases { &self.dictionary } else { command };
-        let at = self.open.len();
-        self.open.resize(at + size, 0);
-        let room = self.open.get_mut(at..)?;
-        if lz4_flex::block::decompress_into_with_dict(packed, room, dictionary).ok() != Some(size) {
-            self.open.truncate(start);
-            return None;
-        }
-        Some(())
-    }
-
-    /// Bytes of the rows when they are unpacked.
-    pub fn bytes(&self) -> usize {
-        self.full_bytes + self.open.len()
-    }
-
-    /// The packed rows.
+    /// Returns the compressed rows.
     pub fn finish(mut self) -> Vec<Bytes> {
         self.close();
         self.full
@@ -152,111 +65,36 @@ impl PendingRows {
 }
 
 impl PendingRow {
-    /// Bytes of a row when it is unpacked; 0: it is damaged.
+    /// Returns the uncompressed size of a row, or 0 if it is too short to have one.
     pub fn bytes(row: &[u8]) -> usize {
         lz4_flex::block::uncompressed_size(row).map_or(0, |(size, _)| size)
     }
 
-    /// The events of a row.
+    /// Decodes the events of a row.
     pub fn unpack(row: &[u8]) -> Result<Vec<Pending>, BadBlock> {
-        block::unpack::<Self>(row).map(|row| row.events)
-    }
-}
-
-/// The fields of an [`Event`] that name it.
-#[derive(prost::Message)]
-struct Head {
-    #[prost(bytes = "bytes", tag = "1")]
-    id: Bytes,
-    #[prost(uint64, tag = "3")]
-    account: u64,
-}
-
-impl Held {
-    /// The node and the term that an entry's encoded [`Pending`] names; `None`: it is not [`Form::Labeled`].
-    pub fn label(mut carried: &[u8]) -> Option<(u64, i64)> {
-        // They are the first two fields that `Carried` writes.
-        match (fields::next(&mut carried)?, fields::next(&mut carried)?) {
-            ((2, Field::Number(node)), (9, Field::Number(term))) => {
-                Some((node, term.cast_signed()))
-            }
-            _ => None,
-        }
-    }
-
-    /// Adds an entry with its label.
-    pub fn add(&mut self, index: u64, (node, id_term): (u64, i64)) {
-        if self.indexes.is_empty() {
-            self.indexes.reserve(USUAL_ENTRIES);
-            self.nodes.reserve(USUAL_ENTRIES);
-            self.id_terms.reserve(USUAL_ENTRIES);
-        }
-        self.indexes.push(index);
-        self.nodes.push(node);
-        self.id_terms.push(id_term);
-    }
-
-    /// The index, the node and the term of each entry.
-    pub fn entries(&self) -> impl Iterator<Item = (u64, u64, i64)> {
-        let all = self.indexes.iter().zip(&self.nodes).zip(&self.id_terms);
-        all.map(|((index, node), term)| (*index, *node, *term))
-    }
-}
-
-/// The forms of an event in a log entry. A voter that reads one reads all earlier ones.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Form {
-    /// As it is encoded.
-    Plain,
-    /// Packed against its command, which has the same caller and parameters.
-    Packed,
-    /// Packed against fixed phrases too.
-    Phrased,
-    /// The same, with the term of its id beside it.
-    Labeled,
-}
-
-/// An event on its way into a log entry.
-#[derive(Clone, Copy, Debug)]
-pub struct Carried<'a> {
-    /// The encoded event.
-    pub event: &'a [u8],
-    /// Its [`id_term`].
-    pub id_term: i64,
-    /// The node that was called.
-    pub node: u64,
-}
-
-impl Carried<'_> {
-    /// Bytes that an entry grows by at most, besides the event's own.
-    pub const OVERHEAD_BYTES: usize = 64;
-
-    /// Appends it to an encoded command as a [`Pending`], in the field with this tag.
-    pub fn append_to(self, entry: &mut Vec<u8>, tag: u32, form: Form) {
-        let (command_bytes, has_phrases) = (entry.len(), form >= Form::Phrased);
-        put_with(entry, tag, |entry| {
-            put_number(entry, 2, self.node);
-            if form >= Form::Labeled {
-                put_number(entry, 9, self.id_term.cast_unsigned());
-            }
-            let start = entry.len();
-            if form >= Form::Packed {
-                put_with(entry, 6, |entry| pack(entry, command_bytes, has_phrases, self.event));
-                put_number(entry, 7, command_bytes as u64);
-                put_number(entry, 8, has_phrases.into());
-            }
-            if !(1..self.event.len()).contains(&(entry.len() - start)) {
-                entry.truncate(start);
-                put_bytes(entry, 1, self.event);
-            }
-        });
+        codec::decompress::<Self>(row, block::BYTES_MAX).map(|row| row.events)
     }
 }
 
 impl Pending {
-    /// The [`id_term`] of its event; `None`: that can't be read.
+    /// Encodes an event and the node that received its request for a log entry, in at most
+    /// `bytes_max` bytes. Returns `None` if even the [shortened](Event::fitted) event is too long.
+    pub fn to_entry(event: &Event, node: u64, bytes_max: usize) -> Option<Bytes> {
+        // LZ4 expands incompressible input by one byte in 255.
+        let event = event.fitted(bytes_max.checked_sub(FRAMING_BYTES + bytes_max / 255)?)?;
+        Some(codec::compress(&Self { event, node, ..Self::default() }))
+    }
+
+    /// Reverses [`Self::to_entry`]. Returns `None` if the input is empty, malformed, or expands
+    /// beyond `bytes_max`. The proposer cannot set the outcome: only `event` and `node` are read.
+    pub fn from_entry(audit: &[u8], bytes_max: usize) -> Option<Self> {
+        let Self { event, node, .. } = codec::decompress(audit, bytes_max).ok()?;
+        (!event.is_empty()).then(|| Self { event, node, ..Self::default() })
+    }
+
+    /// Returns the [`id_term`] of the event, or `None` if the event is invalid.
     pub fn event_term(&self) -> Option<i64> {
-        Head::decode(self.event.clone()).ok().map(|head| id_term(head.account, &head.id))
+        Event::decode_checked(&self.event).ok().map(|event| id_term(event.account, &event.id))
     }
 
     /// Adds the outcome from the log to the decoded event. A refusal gets an id of its own: the same
@@ -278,45 +116,70 @@ impl Pending {
 mod tests {
     use super::*;
 
-    /// An entry, and what it carries.
-    fn carried(command: &[u8], event: &[u8], form: Form) -> (Vec<u8>, Pending) {
-        let mut entry = command.to_vec();
-        Carried { event, id_term: -7, node: 2 }.append_to(&mut entry, 1, form);
-        let pending = PendingRow::decode(&entry[command.len()..]).unwrap().events.remove(0);
-        (entry, pending)
+    /// Returns an event with `hashes` times 16 bytes that do not compress.
+    fn incompressible(hashes: u32) -> Event {
+        let noise = (0..hashes).flat_map(|n| Event::default().derived_id(&n.to_be_bytes()));
+        Event { id: vec![1; 16].into(), shared_id: noise.collect(), ..Event::default() }
     }
 
     #[test]
-    fn an_entry_gives_its_event_back_in_all_forms_and_within_its_bound() {
-        let command: Vec<u8> = (0..=u8::MAX).collect();
-        let plain = Pending { event: command.clone().into(), node: 2, ..Pending::default() };
-        let [packed, phrased] =
-            [Form::Packed, Form::Phrased].map(|form| carried(&command, &command, form).1);
-        assert!(packed.encoded_len().max(phrased.encoded_len()) < 40);
-        let mut rows = PendingRows::default();
-        let mut add = |form: &Pending, command: &[u8], bytes_max| {
-            let carried = Bytes::from(form.encode_to_vec());
-            let entry = [command, &carried].concat();
-            rows.add_of_entry((&entry, carried), bytes_max, &mut Pending::default()).is_some()
-        };
-        // 600 events fill several rows. `cut` has lost its end, and `long` claims one byte too many.
-        for form in [&plain, &packed, &phrased].repeat(200) {
-            assert!(add(form, &command, 256) && !add(form, &command, 255));
-            let cut = Pending { packed: phrased.packed.slice(..8), ..phrased.clone() };
-            let long =
-                Pending { packed: [&[1], &phrased.packed[1..]].concat().into(), ..cut.clone() };
-            assert!(!add(&cut, &command, 300) && !add(&long, &command, 300));
-            assert!(!add(&packed, &[], 256) && !add(&Pending::default(), &command, 256));
+    fn entry_round_trips_within_its_limit() {
+        for hashes in [0, 16, 4_000] {
+            let event = incompressible(hashes);
+            let entry = |limit| Some((limit, Pending::to_entry(&event, u64::MAX, limit)?));
+            let (limit, entry) = (event.encoded_len()..).find_map(entry).unwrap();
+            assert!(entry.len() <= limit, "{} exceeds {limit}", entry.len());
+            let pending = Pending::from_entry(&entry, limit).unwrap();
+            assert_eq!(pending.node, u64::MAX);
+            assert_eq!(pending.event_term(), Some(id_term(0, &event.id)));
+            assert_eq!(Event::decode_checked(&pending.event), Ok(event));
         }
-        let (bytes, rows) = (rows.bytes(), rows.finish());
-        assert_eq!(rows.iter().map(|row| PendingRow::bytes(row)).sum::<usize>(), bytes);
-        let events: Vec<_> = rows.iter().flat_map(|row| PendingRow::unpack(row).unwrap()).collect();
-        assert_eq!((rows.len(), events), (4, vec![plain; 600]));
     }
 
     #[test]
-    fn the_phrases_never_change() {
-        let hash = tidegate_authn::merkle::leaf([PHRASES]);
-        assert_eq!(crate::uuid(&hash), "bc21ce26-2679-b559-dbcc-544da8e362df");
+    fn long_event_loses_its_request_before_it_is_rejected() {
+        let event = Event { request: "x".repeat(2_000), ..incompressible(4) };
+        let entry = Pending::to_entry(&event, 2, 1_000).unwrap();
+        let pending = Pending::from_entry(&entry, 1_000).unwrap();
+        assert_eq!(Event::decode_checked(&pending.event), Ok(incompressible(4)));
+        assert_eq!(Pending::to_entry(&event, 2, 100), None);
+    }
+
+    #[test]
+    fn malformed_and_oversized_entries_are_rejected() {
+        let event = Event { request: "x".repeat(2_000), ..incompressible(0) };
+        let entry = Pending::to_entry(&event, 2, 3_000).unwrap();
+        assert!(entry.len() < 100 && Pending::from_entry(&entry, 3_000).is_some());
+        assert_eq!(Pending::from_entry(&entry, 2_000), None, "it expands beyond the limit");
+        let size = u32::try_from(PendingRow::bytes(&entry)).unwrap();
+        let claiming = |size: u32| [&size.to_le_bytes(), &entry[4..]].concat();
+        for bad in [
+            Vec::new(),
+            entry[..8].to_vec(),
+            claiming(size - 1),
+            claiming(size + 1),
+            claiming(u32::MAX),
+            codec::compress(&Pending::default()).to_vec(),
+        ] {
+            assert_eq!(Pending::from_entry(&bad, 3_000), None, "{bad:?}");
+        }
+    }
+
+    #[test]
+    fn entry_cannot_set_its_own_outcome() {
+        let honest = Pending { event: "event".into(), node: 2, ..Pending::default() };
+        let forged = Pending { place: "g1:7".into(), error_code: "No".into(), ..honest.clone() };
+        assert_eq!(Pending::from_entry(&codec::compress(&forged), 100), Some(honest));
+    }
+
+    #[test]
+    fn events_are_split_into_bounded_rows() {
+        let event = |node| Pending { event: vec![7; 256].into(), node, ..Pending::default() };
+        let mut rows = PendingRows::default();
+        (0..600).for_each(|node| rows.push(event(node)));
+        let rows = rows.finish();
+        assert!(rows.iter().all(|row| (1..50 << 10).contains(&PendingRow::bytes(row))));
+        let events: Vec<_> = rows.iter().flat_map(|row| PendingRow::unpack(row).unwrap()).collect();
+        assert_eq!((rows.len(), events), (4, (0..600).map(event).collect()));
     }
 }

@@ -290,8 +290,7 @@ impl Core {
         if !system && self.group(group).is_none() && carrying::want(group) {
             return Err(carrying::elsewhere());
         }
-        let bytes =
-            if system { envelope.to_bytes() } else { audit::call::entry(self, group, envelope)? };
+        let bytes = if system { envelope.to_bytes() } else { audit::call::entry(self, envelope)? };
         let end = self.platform.monotonic() + patience;
         let mut last = no_quorum(group);
         // Whether an earlier try may yet take effect.

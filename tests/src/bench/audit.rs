@@ -6,7 +6,7 @@ use std::{
 };
 
 use futures::StreamExt as _;
-use tidegate_archive::{Archive, Format};
+use tidegate_archive::Archive;
 use tidegate_audit::{Block, Check, Event, Identity, uuid};
 use tidegate_client::Client;
 use tidegate_proto::{
@@ -94,7 +94,6 @@ fn fill(file: &Path, records: u64, block: u64) -> Result<(), Failure> {
     let start =
         u64::try_from(SystemTime::now().duration_since(UNIX_EPOCH)?.as_millis())? - SPAN_MILLIS;
     let (archive, mut blocks) = (Archive::open(file, false)?, Vec::new());
-    archive.raise(Format::Lists)?;
     let time = |number| start + number * (SPAN_MILLIS / records);
     for first in (0..records).step_by(block.try_into()?) {
         let events = (first..first + block).map(|number| event(number, time(number))).collect();

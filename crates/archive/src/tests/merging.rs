@@ -6,10 +6,8 @@ fn count(archive: &Archive, from: &str) -> u64 {
     value(&archive.reader(), &format!("SELECT count(*) FROM {from}"), []).unwrap().unwrap()
 }
 
-fn with_lists() -> Archive {
-    let archive = Archive::in_memory().unwrap();
-    archive.raise(Format::Lists).unwrap();
-    archive
+fn empty() -> Archive {
+    Archive::in_memory().unwrap()
 }
 
 /// Events of account 1, with ids from twice `first` on.
@@ -18,7 +16,10 @@ fn calls(first: u16, count: u16, time: u64) -> Vec<Opened> {
 }
 
 /// The answers of an archive to every kind of question about these events.
-fn answers(archive: &Archive, events: &[Event]) -> impl PartialEq + core::fmt::Debug + use<> {
+pub(super) fn answers(
+    archive: &Archive,
+    events: &[Event],
+) -> impl PartialEq + core::fmt::Debug + use<> {
     let mut found = Vec::new();
     for event in events.iter().step_by(1 + events.len() / 4) {
         let named = [
@@ -50,13 +51,13 @@ fn answers(archive: &Archive, events: &[Event]) -> impl PartialEq + core::fmt::D
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
     #[test]
-    fn lists_answer_as_rows_do(
+    fn index_answers_as_the_blocks_do(
         arrivals in prop::collection::vec(
             (1_u64..4, 0_u16..400, prop_oneof![8 => 1_u16..14, 1 => 60_u16..257], 1_u16..3, 0_usize..30),
             1..24,
         ),
     ) {
-        let (listed, plain, mut all) = (with_lists(), Archive::in_memory().unwrap(), Vec::new());
+        let (listed, plain, mut all) = (empty(), empty(), Vec::new());
         for (time, (node, first, length, step, steps)) in (0..).zip(arrivals) {
             let events: Vec<_> = (0..length).map(|n| event(first + n * step, time)).collect();
             all.extend(events.clone());
@@ -67,6 +68,7 @@ proptest! {
                 listed.summarize().unwrap();
             }
         }
+        while plain.expire(u64::MAX / 2, 0).unwrap() {}
         prop_assert_eq!(answers(&listed, &all), answers(&plain, &all));
     }
 }
@@ -75,7 +77,6 @@ proptest! {
 fn an_index_waits_over_a_restart_and_is_merged_when_its_epoch_ends() {
     let folder = tempfile::tempdir().unwrap();
     let open = || Archive::open(&folder.path().join("trail"), false).unwrap();
-    open().raise(Format::Lists).unwrap();
     let attributes = vec![(Attribute::ReadOnly, "false".to_owned())];
     let changes = Filter { attributes, ..filter() };
     // Four of these blocks fill an epoch.
@@ -91,7 +92,7 @@ fn an_index_waits_over_a_restart_and_is_merged_when_its_epoch_ends() {
 
 #[test]
 fn a_merge_that_fails_midway_changes_nothing() {
-    let (failing, whole) = (with_lists(), with_lists());
+    let (failing, whole) = (empty(), empty());
     let events: Vec<_> = (0..128).map(|n| event(2 * n, 7)).collect();
     for archive in [&failing, &whole] {
         archive.append(&calls(0, 64, 7), &[], 9).unwrap();
@@ -111,11 +112,11 @@ fn a_merge_that_fails_midway_changes_nothing() {
 
 #[test]
 fn a_sink_reads_no_block_of_another_account() {
-    let archive = with_lists();
+    let archive = empty();
     for block in 0..3 {
         archive.append(&calls(40 * block, 40, 7), &[], 9).unwrap();
     }
-    let wanted = |account| blocks_of_account(&mut archive.reader(), (0, 9), account, 0).unwrap();
+    let wanted = |account| blocks_of_account(&archive, (0, 9), account, 0).unwrap();
     assert_eq!(count(&archive, "waiting"), 1);
     assert_eq!(wanted(1), [(1, true), (2, true), (3, true)]);
     assert_eq!(wanted(2), [(1, false), (2, false), (3, false)]);
@@ -123,7 +124,7 @@ fn a_sink_reads_no_block_of_another_account() {
 
 #[test]
 fn waiting_rows_and_lists_expire_with_their_epochs() {
-    let archive = with_lists();
+    let archive = empty();
     archive.append(&calls(0, 64, 1), &[], 9).unwrap();
     archive.append(&calls(64, 8, 2), &[], 9).unwrap();
     for (from, left) in [(1, [true, true]), (2, [false, true]), (3, [false, false])] {
@@ -135,7 +136,7 @@ fn waiting_rows_and_lists_expire_with_their_epochs() {
 
 #[test]
 fn a_block_with_many_terms_does_not_wait() {
-    let archive = with_lists();
+    let archive = empty();
     let wide = |id: u16| {
         let resources = (0..8).map(|n| format!("arn:aws:iam::1:role/{id}-{n}")).collect();
         Event { resources, ..event(2 * id, 7) }
@@ -156,7 +157,7 @@ fn a_damaged_waiting_row_is_made_anew_from_its_block() {
         "ids = zeroblob(length(ids))",
         "checksum = -1",
     ] {
-        let (damaged, whole) = (with_lists(), with_lists());
+        let (damaged, whole) = (empty(), empty());
         // The second block brings the merge.
         for first in [0, 64] {
             for archive in [&damaged, &whole] {
@@ -166,13 +167,4 @@ fn a_damaged_waiting_row_is_made_anew_from_its_block() {
             assert_eq!(answers(&damaged, &events), answers(&whole, &events), "{damage}");
         }
     }
-}
-
-#[test]
-fn damage_to_a_waiting_row_and_its_block_stops_no_write() {
-    let archive = with_lists();
-    archive.append(&calls(0, 64, 7), &[], 9).unwrap();
-    let damage = "UPDATE waiting SET terms = NULL; UPDATE bodies SET bytes = x'00'";
-    archive.writer.lock().execute_batch(damage).unwrap();
-    assert_eq!(archive.append(&calls(64, 64, 7), &[], 9).unwrap(), [true]);
 }

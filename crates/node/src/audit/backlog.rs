@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use bytes::{Bytes, BytesMut};
 use prost::Message as _;
-use tidegate_audit::{Attribute, Event, Who};
+use tidegate_audit::{Attribute, Event, Identity};
 
 use super::DAY_MILLIS;
 
@@ -13,8 +12,6 @@ const CROWDED_BYTES: usize = 4 << 20;
 /// Bytes of the backlog. The second half is for vital events.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Bytes of a buffer that events share.
-const BUFFER_BYTES: usize = 32 << 10;
 /// Bytes that an event takes in the index of its block, about.
 const INDEX_BYTES: usize = 256;
 /// Calls under way may overdraw a bucket by half of what it gets in this time.
@@ -64,7 +61,7 @@ impl Payer {
         Self { time, ..Self::default() }
     }
 
-    pub(super) fn of(account: u64, who: &Who<'_>, time: u64) -> Self {
+    pub(super) fn of(account: u64, who: &Identity, time: u64) -> Self {
         let principal = Attribute::Principal.term(account, who.principal()).cast_unsigned();
         Self { account, principal: Some(principal), time }
     }
@@ -72,10 +69,8 @@ impl Payer {
 
 #[derive(Debug)]
 pub(super) struct Backlog {
-    /// The encoded events.
-    events: Vec<Bytes>,
-    /// The next events are encoded into this buffer.
-    buffer: BytesMut,
+    /// The events, encoded so that `bytes` measures their memory.
+    events: Vec<Vec<u8>>,
     /// Those of the events, and of those that the writer has taken and not written yet.
     bytes: usize,
     accounts: Budget,
@@ -97,7 +92,6 @@ impl Backlog {
     pub(super) fn new(daily_bytes_max: u64) -> Self {
         Self {
             events: Vec::new(),
-            buffer: BytesMut::new(),
             bytes: 0,
             is_low: false,
             dropped: BTreeMap::new(),
@@ -113,7 +107,7 @@ impl Backlog {
 
     /// False if a call must be throttled, since its caller or account has written too much. A remedy
     /// gets past the account's bucket: the root user or a quarantine ends such a flood.
-    pub(super) fn admits(&mut self, payer: Payer, who: &Who<'_>, operation: &str) -> bool {
+    pub(super) fn admits(&mut self, payer: Payer, who: &Identity, operation: &str) -> bool {
         let Payer { account, principal, time } = payer;
         let is_remedy = who.kind == "Root" || operation == "Quarantine";
         let admits = principal.is_none_or(|principal| self.principals.has_room(principal, time))
@@ -129,13 +123,9 @@ impl Backlog {
         self.principals.full_at.retain(|_, at| *at / 1_000 > now);
     }
 
-    fn keep(&mut self, event: &[u8]) {
-        if self.buffer.capacity() < event.len() {
-            self.buffer = BytesMut::with_capacity(event.len().max(BUFFER_BYTES));
-        }
-        self.buffer.extend_from_slice(event);
-        self.events.push(self.buffer.split().freeze());
+    fn keep(&mut self, event: Vec<u8>) {
         self.bytes += event.len() + INDEX_BYTES;
+        self.events.push(event);
     }
 
     /// Adds the event of a try to sign in. Gives false if it has no room.
@@ -146,20 +136,20 @@ impl Backlog {
             && self.tries.has_room(owner, event.time);
         if has_room {
             self.tries.spend(owner, bytes, event.time);
-            self.keep(&event.encode_to_vec());
+            self.keep(event.encode_to_vec());
         }
         has_room
     }
 
     /// Adds an event. A vital one is that of a change, of credentials or of an alarm.
     pub(super) fn push(&mut self, event: &Event, is_vital: bool) {
-        let mut payer = Payer::of(event.account, &event.identity.who(), event.time);
+        let mut payer = Payer::of(event.account, &event.identity, event.time);
         payer.principal.take_if(|_| event.is_data);
-        self.push_encoded(&event.encode_to_vec(), payer, is_vital);
+        self.push_encoded(event.encode_to_vec(), payer, is_vital);
     }
 
     /// The same for an encoded event.
-    pub(super) fn push_encoded(&mut self, event: &[u8], payer: Payer, is_vital: bool) {
+    pub(super) fn push_encoded(&mut self, event: Vec<u8>, payer: Payer, is_vital: bool) {
         let Payer { account, principal, time } = payer;
         let has_room = if is_vital {
             self.bytes < BYTES_MAX
@@ -187,7 +177,7 @@ impl Backlog {
     }
 
     /// Gives the events, the gap before them, and the bytes that [`Self::written`] frees.
-    pub(super) fn take(&mut self) -> (Vec<Bytes>, u64, usize) {
+    pub(super) fn take(&mut self) -> (Vec<Vec<u8>>, u64, usize) {
         (core::mem::take(&mut self.events), core::mem::take(&mut self.gap), self.bytes)
     }
 
@@ -201,11 +191,8 @@ mod tests {
     use super::*;
 
     fn event(account: u64, who: &str, time: u64) -> Event {
-        let identity = tidegate_audit::Identity {
-            kind: who.into(),
-            principal_id: who.into(),
-            ..Default::default()
-        };
+        let identity =
+            Identity { kind: who.into(), principal_id: who.into(), ..Default::default() };
         Event { account, identity, time, request: "x".repeat(1_000), ..Event::default() }
     }
 
@@ -215,11 +202,11 @@ mod tests {
         let mut flood = |account, who, time| {
             let operation = if who == "guard" { "Quarantine" } else { "GetUser" };
             let event = event(account, who, time);
-            let payer = Payer::of(account, &event.identity.who(), time);
+            let payer = Payer::of(account, &event.identity, time);
             (0..500)
                 .filter(|_| {
                     backlog
-                        .admits(payer, &event.identity.who(), operation)
+                        .admits(payer, &event.identity, operation)
                         .then(|| backlog.push(&event, false))
                         .is_some()
                 })
@@ -250,7 +237,7 @@ mod tests {
         let (events, gap, _) = backlog.take();
         assert_eq!(
             (events, gap, backlog.dropped),
-            (vec![event(2, "ada", 0).encode_to_vec().into()], 1, [(1, 1)].into())
+            (vec![event(2, "ada", 0).encode_to_vec()], 1, [(1, 1)].into())
         );
     }
 }

@@ -20,19 +20,15 @@ use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::{Map, Value};
 use tidegate_audit::{
-    Carried, Event, Failure, Form, Identity, Number, Sketch, Text, Who, alarms, id_term,
+    Event, Failure, Identity, Pending, alarms, cut,
     members::{self, Sieve},
-    start_of, uuid, with_uuid,
+    uuid,
 };
 use tidegate_authn::merkle;
 use tidegate_consensus::ENTRY_MAX;
-use tidegate_model::{
-    AccountState, Command, Envelope,
-    version::{HELD_EVENTS, PACKED_EVENTS, PHRASED_EVENTS},
-};
+use tidegate_model::{AccountState, Command, Envelope};
 use tidegate_proto::peer::v1::Arrival;
 use tidegate_query::{Code, Refusal};
-use tidegate_replica::GroupId;
 use tidegate_service::{Caller, Reason, ServiceError};
 
 use super::{
@@ -41,7 +37,7 @@ use super::{
     facts::{self, Named},
     now, operator, pending, unrecorded,
 };
-use crate::{carrying, core::Core, dial::PeerIdentity, operations, upgrade};
+use crate::{carrying, core::Core, dial::PeerIdentity, operations};
 
 /// The header of an answer that names its event.
 static EVENT_ID: HeaderName = HeaderName::from_static("x-tidegate-event-id");
@@ -49,8 +45,8 @@ static EVENT_ID: HeaderName = HeaderName::from_static("x-tidegate-event-id");
 const CARRIED_MILLIS: u64 = 60_000;
 /// A call waits so many times, each this long, for room in the backlog.
 const CROWDED: (u32, Duration) = (100, Duration::from_millis(10));
-/// Most events take no more bytes in a log entry.
-const USUAL_PACKED_BYTES: usize = 320;
+/// Upper bound on the key and length prefix of [`Envelope::audit`].
+const AUDIT_PREFIX_BYTES: usize = 8;
 /// The code of a call whose client has hung up.
 const CANCELED: &str = "RequestCanceled";
 
@@ -64,7 +60,7 @@ tokio::task_local! {
 /// An event while its call runs.
 #[derive(Debug, Default)]
 struct Draft {
-    event: Sketch,
+    event: Event,
     /// Its account is 0 until the caller is known.
     payer: Payer,
     request: Named,
@@ -89,15 +85,15 @@ fn with<T>(change: impl FnOnce(&mut Draft) -> T) -> Option<T> {
 
 /// Sets one of Tidegate's own facts.
 pub(crate) fn note(name: &str, value: &dyn core::fmt::Display) {
-    with(|draft| draft.event.note(name, value));
+    with(|draft| draft.event.note(name, value.to_string()));
 }
 
 /// Names the operation.
 pub(crate) fn name(service: &str, operation: &str) {
     with(|Draft { event, .. }| {
-        event.set_text(Text::Service, service);
-        event.set_text(Text::Name, start_of(operation));
-        event.set_number(Number::ReadOnly, facts::is_read(operation).into());
+        service.clone_into(&mut event.service);
+        event.name = cut(operation);
+        event.read_only = facts::is_read(operation);
     });
 }
 
@@ -108,21 +104,20 @@ pub(crate) fn name(service: &str, operation: &str) {
 pub(crate) fn identify(core: &Core, caller: &mut Caller) -> Result<(), ServiceError> {
     let vouched = with(|draft| {
         if let Some(days) = facts::quiet_days(core, caller) {
-            draft.event.note(alarms::QUIET, &days);
+            draft.event.note(alarms::QUIET, days.to_string());
         }
         draft.state = Some(Arc::clone(&caller.state));
         caller.witness = Some(|action, resource, decision| {
             with(|draft| facts::add_check(&mut draft.event, action, resource, decision));
         });
-        draft.vouch(core, caller.account.as_u64(), &facts::who(caller))
+        draft.vouch(core, caller.account.as_u64(), facts::identity(caller))
     });
     vouched.unwrap_or(Ok(()))
 }
 
 /// The same for a caller whom an identity provider or an instance's secret has proven.
-#[expect(clippy::needless_pass_by_value, reason = "every caller makes the identity for it")]
 pub(crate) fn vouch(core: &Core, account: u64, identity: Identity) -> Result<(), ServiceError> {
-    with(|draft| draft.vouch(core, account, &identity.who())).unwrap_or(Ok(()))
+    with(|draft| draft.vouch(core, account, identity)).unwrap_or(Ok(()))
 }
 
 /// Notes the request, as `read` passes it through the sieve.
@@ -130,22 +125,14 @@ pub(crate) fn request(read: impl FnOnce(&mut Sieve) -> Members) {
     with(|draft| {
         let members = read(&mut draft.sieve);
         draft.request = Named::of_request(&members);
-        draft.event.set_text(Text::Request, &members::written(&members));
-    });
-}
-
-/// The same for a short request of [plain](members::is_plain) texts, in the order of their names.
-pub(crate) fn plain_request(members: &[(&str, &str)]) {
-    with(|draft| {
-        draft.request = Named::of(members.iter().copied());
-        draft.event.set_plain_request(members);
+        draft.event.request = members::written(&members);
     });
 }
 
 /// The same for the answer.
 pub(crate) fn response(read: impl FnOnce(&mut Sieve) -> Members) {
     with(|draft| {
-        if facts::keeps_answer(draft.event.text(Text::Name)) {
+        if facts::keeps_answer(&draft.event.name) {
             let mut sieve = Sieve::default();
             let mut members = read(&mut sieve);
             // IAM answers with the policies of an entity percent-encoded.
@@ -157,7 +144,7 @@ pub(crate) fn response(read: impl FnOnce(&mut Sieve) -> Members) {
                 }
             }
             draft.response = Named::of_response(&members);
-            draft.event.set_text(Text::Response, &members::written(&members));
+            draft.event.response = members::written(&members);
             draft.gives_secret = sieve.has_withheld();
         }
     });
@@ -184,13 +171,7 @@ pub(crate) fn answered_elsewhere() {
 ///
 /// # Errors
 /// `DiskFull`: this node can't write records.
-pub(crate) fn entry(
-    core: &Core,
-    group: GroupId,
-    envelope: &Envelope,
-) -> Result<Bytes, ServiceError> {
-    let mut bytes = Vec::with_capacity(envelope.encoded_len() + USUAL_PACKED_BYTES);
-    envelope.encode_raw(&mut bytes);
+pub(crate) fn entry(core: &Core, envelope: &Envelope) -> Result<Bytes, ServiceError> {
     // A recovery must go through. The others are steps around the call's own change.
     if matches!(
         envelope.command,
@@ -201,30 +182,24 @@ pub(crate) fn entry(
                 | Command::SignIn(_)
         )
     ) {
-        return Ok(bytes.into());
+        return Ok(envelope.to_bytes());
     }
     check_writable(core)?;
-    with(|draft| {
+    let audit = with(|draft| {
         // STS only uses up a one-time code.
-        if draft.is_read() || draft.event.text(Text::Service) == "sts" {
-            return;
+        if draft.event.read_only || draft.event.service == "sts" {
+            return None;
         }
         draft.describe(core, true);
-        let room = ENTRY_MAX.saturating_sub(bytes.len() + Carried::OVERHEAD_BYTES);
-        let event = draft.event.fitted(room);
-        draft.is_ordered = event.is_some();
-        let Some(event) = event else { return };
-        let form = match upgrade::version_of(&core.views.load(), group) {
-            HELD_EVENTS.. => Form::Labeled,
-            PHRASED_EVENTS => Form::Phrased,
-            PACKED_EVENTS => Form::Packed,
-            _ => Form::Plain,
-        };
-        let id_term = id_term(draft.payer.account, draft.event.id());
-        let carried = Carried { event: &event, id_term, node: core.me.0 };
-        carried.append_to(&mut bytes, Envelope::AUDIT_TAG, form);
+        let room = ENTRY_MAX.saturating_sub(envelope.encoded_len() + AUDIT_PREFIX_BYTES);
+        let audit = Pending::to_entry(&draft.event, core.me.0, room);
+        draft.is_ordered = audit.is_some();
+        audit
     });
-    Ok(bytes.into())
+    Ok(match audit.flatten() {
+        Some(audit) => Envelope { audit, ..envelope.clone() }.to_bytes(),
+        None => envelope.to_bytes(),
+    })
 }
 
 /// Gives a call its event id and time at the first door. They go along when it is carried.
@@ -244,9 +219,9 @@ pub(crate) fn hand_on(parts: &mut Parts) {
     if parts.extensions.get::<Arrival>().is_none() {
         with(|Draft { event, .. }| {
             parts.extensions.insert(Arrival {
-                event_id: Bytes::copy_from_slice(event.id()),
-                time: event.number(Number::Time),
-                tls: event.text(Text::Tls).to_owned(),
+                event_id: event.id.clone(),
+                time: event.time,
+                tls: event.tls.clone(),
             });
         });
     }
@@ -286,16 +261,10 @@ pub(crate) fn named_key(parts: &Parts) -> &str {
 }
 
 impl Draft {
-    fn is_read(&self) -> bool {
-        self.event.number(Number::ReadOnly) != 0
-    }
-
-    fn vouch(&mut self, core: &Core, account: u64, who: &Who<'_>) -> Result<(), ServiceError> {
-        self.event.set_who(who);
-        self.event.set_number(Number::Account, account);
-        self.payer = Payer::of(account, who, self.payer.time);
-        let operation = self.event.text(Text::Name);
-        self.is_over = !core.trail.backlog.lock().admits(self.payer, who, operation);
+    fn vouch(&mut self, core: &Core, account: u64, identity: Identity) -> Result<(), ServiceError> {
+        self.payer = Payer::of(account, &identity, self.payer.time);
+        self.is_over = !core.trail.backlog.lock().admits(self.payer, &identity, &self.event.name);
+        (self.event.account, self.event.identity) = (account, identity);
         if self.is_over {
             return Err(ServiceError::new(
                 Reason::Overloaded,
@@ -314,7 +283,7 @@ impl Draft {
         }
         facts::add_resources(event, None, &self.response);
         let other = facts::other_account(event, [&self.request, &self.response], || operator(core));
-        event.set_number(Number::SharedWith, other.unwrap_or(0));
+        event.shared_with = other.unwrap_or(0);
         let is_open = succeeds && facts::changes_policies(event);
         if let Some(before) = self.state.as_ref().filter(|_| is_open) {
             // The first call sees the account before the change, the second one after it.
@@ -324,22 +293,21 @@ impl Draft {
     }
 
     fn fail(&mut self, code: &str, message: &str) {
-        self.event.edit(|event| {
-            // The change may take effect all the same. The voters then record that under the first id.
-            if matches!(code, CANCELED | "ServiceUnavailable" | "InternalFailure") {
-                if event.request_id.is_empty() {
-                    event.request_id = uuid(&event.id);
-                }
-                event.id = event.derived_id(b"unknown");
+        let event = &mut self.event;
+        // The change may take effect all the same. The voters then record that under the first id.
+        if matches!(code, CANCELED | "ServiceUnavailable" | "InternalFailure") {
+            if event.request_id.is_empty() {
+                event.request_id = uuid(&event.id);
             }
-            event.fail(code, self.sieve.message(message));
-        });
+            event.id = event.derived_id(b"unknown");
+        }
+        event.fail(code, self.sieve.message(message));
     }
 }
 
 /// Stores an event before its answer leaves. Only a session can still be refused: a change is made.
-async fn make_durable(core: &Core, event: &Sketch) -> Result<(), ServiceError> {
-    let is_session = facts::gives_session(event.text(Text::Name));
+async fn make_durable(core: &Core, event: &Event) -> Result<(), ServiceError> {
+    let is_session = facts::gives_session(&event.name);
     if is_session {
         check_writable(core)?;
     }
@@ -369,31 +337,33 @@ impl<'c> Call<'c> {
         let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
         let authorization = header(AUTHORIZATION);
         let arrival = parts.extensions.get::<Arrival>();
-        let mut event = match arrival.map(|arrival| &arrival.event_id[..]).unwrap_or_default() {
-            id if id.is_empty() || authorization.is_empty() => Sketch::new(&operations::draw(core)),
+        let id = match arrival.map(|arrival| &arrival.event_id[..]).unwrap_or_default() {
+            id if id.is_empty() || authorization.is_empty() => operations::draw(core).to_vec(),
+            // A forwarding node can't give one request the id of another.
             id if carrying::is_brought() => {
-                // A carrier can't give one call the id of another.
-                Sketch::new(merkle::leaf([id, authorization]).split_at(16).0)
+                merkle::leaf([id, authorization]).split_at(16).0.to_vec()
             }
-            id => Sketch::new(id),
+            id => id.to_vec(),
         };
         let now = now(core);
         let time = arrival.map(|arrival| arrival.time);
         let time = time.filter(|time| time.abs_diff(now) < CARRIED_MILLIS).unwrap_or(now);
-        event.set_number(Number::Time, time);
-        event.set_text(Text::Region, region);
-        if let Some(address) = address {
-            event.set_shown(Text::Address, &address);
-        }
-        event.set_text(Text::UserAgent, start_of(&String::from_utf8_lossy(header(USER_AGENT))));
-        event.set_text(Text::RequestId, request_id);
         let own = || Some(&*parts.extensions.get::<PeerIdentity>()?.tls);
         let tls = arrival.map(|arrival| &*arrival.tls).or_else(own);
-        event.set_text(Text::Tls, start_of(tls.unwrap_or_default()));
         let host = parts.uri.authority().map(|host| host.as_str().into());
         let host = host.unwrap_or_else(|| String::from_utf8_lossy(header(HOST)));
-        event.set_text(Text::Host, start_of(&host));
-        event.set_who(&Who { access_key: start_of(named_key(parts)), ..Who::default() });
+        let event = Event {
+            id: id.into(),
+            time,
+            region: region.to_owned(),
+            identity: Identity { access_key: cut(named_key(parts)), ..Identity::default() },
+            address: address.map(|address| address.to_string()).unwrap_or_default(),
+            user_agent: cut(&String::from_utf8_lossy(header(USER_AGENT))),
+            request_id: request_id.to_owned(),
+            tls: cut(tls.unwrap_or_default()),
+            host: cut(&host),
+            ..Event::default()
+        };
         let draft = Draft { event, payer: Payer::nobody(time), ..Draft::default() };
         Self { core, draft: Arc::new(Mutex::new(draft)) }
     }
@@ -412,7 +382,7 @@ impl<'c> Call<'c> {
     pub(super) fn into_event(self) -> Event {
         let mut draft = self.draft.lock();
         draft.is_over = true;
-        draft.event.event()
+        core::mem::take(&mut draft.event)
     }
 
     /// Notes a refusal that the door itself gives.
@@ -430,7 +400,7 @@ impl<'c> Call<'c> {
         let refusal = (!succeeded).then(|| draft.refusal.take().unwrap_or_else(unnamed));
         if let Some(refusal) = refusal.as_ref().filter(|_| draft.payer.account == 0) {
             let event = &draft.event;
-            count(self.core, event.text(Text::Address), event.who().access_key, refusal.code);
+            count(self.core, &event.address, &event.identity.access_key, refusal.code);
         }
         if draft.is_over || draft.payer.account == 0 {
             return None;
@@ -444,12 +414,16 @@ impl<'c> Call<'c> {
             }
             None if is_dry => draft.fail("DryRunOperation", "The request would have succeeded."),
             // A carried call that comes twice begins two sessions.
-            None if facts::gives_session(draft.event.text(Text::Name)) => {
-                draft.event.set_id(&operations::draw(self.core));
+            None if facts::gives_session(&draft.event.name) => {
+                draft.event.id = operations::draw(self.core).to_vec().into();
             }
             None => {}
         }
-        Some(succeeded && !is_dry && (draft.gives_secret || !(draft.is_read() || draft.is_ordered)))
+        Some(
+            succeeded
+                && !is_dry
+                && (draft.gives_secret || !(draft.event.read_only || draft.is_ordered)),
+        )
     }
 
     /// Records the call, and names its event in the answer's headers.
@@ -468,18 +442,19 @@ impl<'c> Call<'c> {
             draft.is_over = true;
             (core::mem::take(&mut draft.event), draft.payer, draft.is_ordered)
         };
-        if let Ok(mut id) = with_uuid(event.id(), HeaderValue::from_str) {
+        if let Ok(mut id) = HeaderValue::from_str(&uuid(&event.id)) {
             // No id comes twice, so it stays out of HTTP/2's table. One in 2,048 goes in, for the header's name.
             // Each answer is compared with all that are in there.
-            id.set_sensitive(!matches!(event.id(), [0, ..0x20, ..]));
+            id.set_sensitive(!matches!(*event.id, [0, ..0x20, ..]));
             answer.insert(&EVENT_ID, id);
         }
         let outcome = if is_durable { Box::pin(make_durable(core, &event)).await } else { Ok(()) };
         if let Err(error) = &outcome {
-            event.edit(|event| event.fail("ServiceUnavailable", &error.message));
+            event.fail("ServiceUnavailable", &error.message);
         }
         let is_vital = outcome.is_ok() && (is_durable || is_ordered);
-        trail.backlog.lock().push_encoded(event.encoded(), payer, is_vital);
+        let encoded = event.encode_to_vec();
+        trail.backlog.lock().push_encoded(encoded, payer, is_vital);
         for _ in 0..CROWDED.0 {
             if !trail.backlog.lock().is_crowded() || trail.is_failing.load(Ordering::Acquire) {
                 break;
@@ -498,7 +473,7 @@ impl Drop for Call<'_> {
             draft.describe(self.core, false);
             draft.fail(CANCELED, "The client did not wait for the answer.");
             let mut backlog = self.core.trail.backlog.lock();
-            backlog.push_encoded(draft.event.encoded(), draft.payer, !draft.is_read());
+            backlog.push_encoded(draft.event.encode_to_vec(), draft.payer, !draft.event.read_only);
         }
     }
 }

@@ -1,9 +1,9 @@
 //! Derives the parts of an event from callers, requests and decisions.
 
-use core::fmt::{self, Display};
+use core::fmt::Display;
 
 use serde_json::json;
-use tidegate_audit::{Check, Event, Number, Sketch, Text, Who, alarms, cut, resource_type};
+use tidegate_audit::{Check, Event, Identity, alarms, cut, resource_type};
 use tidegate_model::{AccountState, EntityKind, Subject};
 use tidegate_policy::{Decision, PrincipalKind, wildcard_matches};
 use tidegate_proto::{common::v1::Evidence, decision::v1 as wire};
@@ -54,7 +54,7 @@ pub(crate) fn keeps_answer(operation: &str) -> bool {
     gives_session(operation) || !(is_read(operation) || operation == "CreateBackup")
 }
 
-pub(super) fn who(caller: &Caller) -> Who<'_> {
+pub(super) fn identity(caller: &Caller) -> Identity {
     let (principal, reference) = (&caller.resolved.principal, &caller.reference);
     let (kind, name, has_issuer) = match principal.kind {
         PrincipalKind::Root => ("Root", "root", false),
@@ -66,19 +66,20 @@ pub(super) fn who(caller: &Caller) -> Who<'_> {
         if principal.entity_id.is_empty() { caller.account.as_str() } else { &principal.entity_id };
     let (issuer_arn, issuer_id) =
         if has_issuer { (&*principal.entity_arn, issuer_id) } else { ("", "") };
-    Who {
-        kind,
-        principal_id: &principal.user_id,
-        arn: &principal.arn,
+    let provider = reference.federation.as_ref().map_or("", |federation| &federation.provider);
+    Identity {
+        kind: kind.to_owned(),
+        principal_id: principal.user_id.clone(),
+        arn: principal.arn.clone(),
         account: reference.account,
-        access_key: &reference.access_key,
-        name,
-        issuer_arn,
-        issuer_id,
+        access_key: reference.access_key.clone(),
+        name: name.to_owned(),
+        issuer_arn: issuer_arn.to_owned(),
+        issuer_id: issuer_id.to_owned(),
         issued: reference.issued,
         has_mfa: reference.mfa_at.is_some(),
-        source_identity: &reference.source_identity,
-        provider: reference.federation.as_ref().map_or("", |federation| &federation.provider),
+        source_identity: reference.source_identity.clone(),
+        provider: provider.to_owned(),
     }
 }
 
@@ -101,19 +102,13 @@ pub(super) fn quiet_days(core: &Core, caller: &Caller) -> Option<u64> {
 }
 
 /// Names a statement by its policy, its index and its `Sid`.
-fn statement<'a>(policy: &'a dyn Display, index: usize, sid: &'a str) -> impl Display + 'a {
-    struct Statement<'a>(&'a dyn Display, usize, &'a str);
-    impl Display for Statement<'_> {
-        fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-            let Self(policy, index, sid) = *self;
-            write!(f, "{policy}, statement {}", index + 1)?;
-            if sid.is_empty() { Ok(()) } else { write!(f, " {sid:.128}") }
-        }
-    }
-    Statement(policy, index, sid.trim_end())
+fn statement(policy: &dyn Display, index: usize, sid: &str) -> String {
+    let (number, sid) = (index + 1, sid.trim_end());
+    let space = if sid.is_empty() { "" } else { " " };
+    format!("{policy}, statement {number}{space}{sid:.128}")
 }
 
-pub(super) fn add_check(event: &mut Sketch, action: &str, resource: &str, decision: &Decision) {
+pub(super) fn add_check(event: &mut Event, action: &str, resource: &str, decision: &Decision) {
     let effect = match decision.effect {
         tidegate_policy::Effect::Allow => "Allow",
         tidegate_policy::Effect::ImplicitDeny => "ImplicitDeny",
@@ -122,7 +117,13 @@ pub(super) fn add_check(event: &mut Sketch, action: &str, resource: &str, decisi
     let statements = decision.statements.iter();
     let statements =
         statements.map(|s| statement(s.policy.source(), s.index, s.sid().unwrap_or_default()));
-    event.add_check([action, resource, effect], decision.policy_type, statements);
+    event.add_check(Check {
+        action: action.to_owned(),
+        resource: cut(resource),
+        effect: effect.to_owned(),
+        policy_type: decision.policy_type.map(|kind| kind.to_string()).unwrap_or_default(),
+        statements: statements.collect(),
+    });
 }
 
 /// The member of a request that only asks whether it would succeed.
@@ -144,27 +145,18 @@ fn is_arn(member: &str) -> bool {
     member.ends_with("Arn") || member == "permissionsBoundary"
 }
 
-/// Those members of a request or an answer that facts are derived from, in one buffer.
-/// Each name and each text stands behind its length.
+/// The members of a request or response that facts are derived from, as names and values.
 #[derive(Debug, Default)]
-pub(super) struct Named(Vec<u8>);
+pub(super) struct Named(Vec<(String, String)>);
 
 impl Named {
-    pub(super) fn of<'a>(texts: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
-        let mut bytes = Vec::new();
-        for (name, text) in texts {
-            if entity_named_by(name).is_some()
+    fn of<'a>(texts: impl Iterator<Item = (&'a str, &'a str)>) -> Self {
+        let relevant = texts.filter(|(name, _)| {
+            entity_named_by(name).is_some()
                 || is_arn(name)
-                || matches!(name, ACCOUNT | TARGET | DRY_RUN)
-            {
-                bytes.reserve(2 * size_of::<usize>() + name.len() + text.len());
-                for part in [name, text] {
-                    bytes.extend_from_slice(&part.len().to_ne_bytes());
-                    bytes.extend_from_slice(part.as_bytes());
-                }
-            }
-        }
-        Self(bytes)
+                || matches!(*name, ACCOUNT | TARGET | DRY_RUN)
+        });
+        Self(relevant.map(|(name, text)| (name.to_owned(), text.to_owned())).collect())
     }
 
     fn texts(members: &Members) -> impl Iterator<Item = (&str, &str)> {
@@ -182,28 +174,18 @@ impl Named {
         Self::of(others.chain(made.map(|id| (ACCOUNT, id))))
     }
 
-    fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
-        let mut rest = &self.0[..];
-        let mut part = move || {
-            let length =
-                usize::from_ne_bytes(*rest.split_off(..size_of::<usize>())?.first_chunk()?);
-            str::from_utf8(rest.split_off(..length)?).ok()
-        };
-        core::iter::from_fn(move || Some((part()?, part()?)))
-    }
-
     pub(super) fn get(&self, member: &str) -> Option<&str> {
-        self.iter().find(|(name, _)| *name == member).map(|(_, text)| text)
+        self.0.iter().find(|(name, _)| name == member).map(|(_, text)| text.as_str())
     }
 }
 
 /// Adds the entities that the members name, beside those that permissions were checked on.
-pub(super) fn add_resources(event: &mut Sketch, account: Option<&AccountState>, members: &Named) {
-    for (name, text) in members.iter() {
+pub(super) fn add_resources(event: &mut Event, account: Option<&AccountState>, members: &Named) {
+    for (name, text) in &members.0 {
         if is_arn(name) {
             event.add_resource(text);
         } else if let Some((account, (kind, type_name))) = account.zip(entity_named_by(name))
-            && event.resources().all(|arn| resource_type(arn) != type_name)
+            && event.resources.iter().all(|arn| resource_type(arn) != type_name)
         {
             event.add_resource(Subject::entity(account, kind, text).arn());
         }
@@ -213,28 +195,28 @@ pub(super) fn add_resources(event: &mut Sketch, account: Option<&AccountState>, 
 /// The other account of a call. Only two kinds of call cross accounts: those that assume a role or a
 /// root user, and the operator's. No other text of a request writes into somebody else's trail.
 pub(super) fn other_account(
-    event: &Sketch,
+    event: &Event,
     [request, response]: [&Named; 2],
     operator: impl Fn() -> u64,
 ) -> Option<u64> {
-    let own = event.number(Number::Account);
+    let own = event.account;
     let other = |text: &str| {
         text.split(':').nth(4).unwrap_or(text).parse().ok().filter(|account| *account != own)
     };
-    let found = match (event.text(Text::Service), event.text(Text::Name)) {
+    let found = match (event.service.as_str(), event.name.as_str()) {
         (_, "AssumeRoot") => other(request.get(TARGET)?),
         (_, name) if name.starts_with("Assume") => other(request.get("roleArn")?),
         ("tidegate" | "cloudtrail", _) if own == operator() => {
             let named = [request, response].into_iter().filter_map(|members| members.get(ACCOUNT));
-            named.chain(event.resources()).find_map(other)
+            named.chain(event.resources.iter().map(String::as_str)).find_map(other)
         }
         _ => None,
     };
-    found.filter(|_| event.who().account != 0)
+    found.filter(|_| event.identity.account != 0)
 }
 
 /// True for a call that changes the policies of an entity.
-pub(super) fn changes_policies(event: &Sketch) -> bool {
+pub(super) fn changes_policies(event: &Event) -> bool {
     const ENDINGS: [&str; 7] = [
         "UserPolicy",
         "GroupPolicy",
@@ -244,21 +226,23 @@ pub(super) fn changes_policies(event: &Sketch) -> bool {
         "ToGroup",
         "FromGroup",
     ];
-    let name = event.text(Text::Name);
-    event.number(Number::ReadOnly) == 0 && ENDINGS.iter().any(|ending| name.ends_with(ending))
+    !event.read_only && ENDINGS.iter().any(|ending| event.name.ends_with(ending))
 }
 
 /// Notes that such a call is about somebody who can grant rights in this state of the account.
 /// The first one that was found stays.
-pub(super) fn note_administrator(event: &mut Sketch, account: &AccountState) {
+pub(super) fn note_administrator(event: &mut Event, account: &AccountState) {
     // A policy that is attached to somebody else stays as it is.
-    let is_version = event.text(Text::Name).ends_with("PolicyVersion");
-    let is_changed = |arn: &&str| (resource_type(arn) == "AWS::IAM::Policy") == is_version;
-    let grants = event.resources().any(|arn| account.grants_rights(arn));
-    let found =
-        event.resources().filter(is_changed).find(|arn| grants || account.is_administrator(arn));
-    if let Some(arn) = found.filter(|_| !event.has_fact(alarms::ADMINISTRATOR)).map(str::to_owned) {
-        event.note(alarms::ADMINISTRATOR, &arn);
+    let is_version = event.name.ends_with("PolicyVersion");
+    let is_changed = |arn: &&String| (resource_type(arn) == "AWS::IAM::Policy") == is_version;
+    let grants = event.resources.iter().any(|arn| account.grants_rights(arn));
+    let found = event
+        .resources
+        .iter()
+        .filter(is_changed)
+        .find(|arn| grants || account.is_administrator(arn));
+    if let Some(arn) = found {
+        event.facts.entry(alarms::ADMINISTRATOR.to_owned()).or_insert_with(|| arn.clone());
     }
 }
 
@@ -291,7 +275,7 @@ pub(crate) fn decided(
         service: "tidegate".to_owned(),
         name: "Authorize".to_owned(),
         region: core.region.to_string(),
-        identity: who(caller).identity(),
+        identity: identity(caller),
         address: context("aws:SourceIp").unwrap_or_default(),
         user_agent: context("aws:UserAgent").unwrap_or_default(),
         request: json!({ "principal": principal, "action": action, "resource": resource })
@@ -300,11 +284,8 @@ pub(crate) fn decided(
         is_data: true,
         ..Event::default()
     };
-    let statements = answer
-        .statements
-        .iter()
-        .map(|s| statement(&s.policy, s.index as usize, &s.sid).to_string())
-        .collect();
+    let statements =
+        answer.statements.iter().map(|s| statement(&s.policy, s.index as usize, &s.sid)).collect();
     let policy_type = answer.policy_type.clone();
     event.add_check(Check {
         action,

@@ -110,7 +110,7 @@ fn append(core: &Core, mut blocks: Vec<Opened>) -> Result<(), ArchiveError> {
     let mut watch = core.trail.watch.lock();
     for event in blocks.iter().zip(new).filter(|(_, is_new)| *is_new).flat_map(|(b, _)| &b.refusals)
     {
-        watch.observe(&event.glance(), false, now);
+        watch.observe(event, false, now);
     }
     Ok(())
 }

@@ -6,15 +6,13 @@ use std::{
     time::Duration,
 };
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
-use tidegate_archive::{Archive, ArchiveError, Fact, Format};
+use tidegate_archive::{Archive, ArchiveError, Fact};
 use tidegate_audit::{
-    Attribute, Block, Contents, Event, Filter, Glance, Kind, Opened, Unsealed,
-    alarms::{NEW_NETWORK, Rule, network},
+    Attribute, Block, Contents, Event, Filter, Kind, Opened, Unsealed,
+    alarms::{NEW_NETWORK, QUIET, Rule, network},
 };
-use tidegate_model::version::{HELD_EVENTS, LISTS_OF_TERMS, RUNS_OF_IDS};
 use tidegate_policy::AccountId;
 
 use super::{DAY_MILLIS, now, operator, pending, raise, report};
@@ -77,34 +75,22 @@ fn note_network(archive: &Archive, event: &mut Event) {
 }
 
 /// Adds the other account's copy of each call across accounts, and runs the rules.
-fn prepare(core: &Core, events: impl IntoIterator<Item = Bytes>) -> Unsealed {
+fn prepare(core: &Core, events: impl Iterator<Item = Event>) -> Unsealed {
     let (view, now) = (core.views.load(), now(core));
     let exists = |copy: &Event| {
         AccountId::from_u64(copy.account).is_ok_and(|a| view.directory.account(a).is_some())
     };
     let (mut all, mut quiet) = (Unsealed::default(), BTreeSet::new());
-    let mut add = |event: &Glance<'_>, encoded: Bytes| {
-        all.push(event, encoded);
-        for alarm in core.trail.watch.lock().observe(event, true, now) {
-            raise(core, alarm);
-        }
-    };
-    for encoded in events {
-        // This node has encoded it.
-        let Ok(glance) = Glance::read(&encoded) else { continue };
-        let is_quiet =
-            glance.quiet_days.is_some() && quiet.insert(glance.who.access_key.to_owned());
-        if !is_quiet && glance.shared_with == 0 {
-            add(&glance, encoded.clone());
-            continue;
-        }
-        let Ok(mut event) = Event::decode(&encoded[..]) else { continue };
-        if is_quiet {
+    for mut event in events {
+        if event.facts.contains_key(QUIET) && quiet.insert(event.identity.access_key.clone()) {
             note_network(&core.trail.archive, &mut event);
         }
         let copy = event.share().filter(exists);
         for event in core::iter::once(event).chain(copy) {
-            add(&event.glance(), event.encode_to_vec().into());
+            all.push(&event);
+            for alarm in core.trail.watch.lock().observe(&event, true, now) {
+                raise(core, alarm);
+            }
         }
     }
     all
@@ -116,7 +102,7 @@ pub(super) fn write_now(
     kind: Kind,
     events: impl Iterator<Item = Event>,
 ) -> Result<(), ArchiveError> {
-    write(core, kind, &prepare(core, events.map(|event| event.encode_to_vec().into())))
+    write(core, kind, &prepare(core, events))
 }
 
 /// Writes events as blocks, and waits for the disk.
@@ -157,6 +143,7 @@ impl Writer {
         let (events, gap, bytes) = core.trail.backlog.lock().take();
         *core.trail.sequence.lock() += gap;
         core.metrics.audit_dropped.inc_by(gap);
+        let events = events.into_iter().filter_map(|encoded| Event::decode(&encoded[..]).ok());
         self.unwritten = (prepare(core, events), bytes);
         self.write_unwritten(core)
     }
@@ -226,12 +213,12 @@ impl Writer {
                 archive.expire(ago(settings.search_days), ago(settings.keep_days))?;
             archive.append(&[], &[(AGE.to_owned(), self.age.to_be_bytes().to_vec())], 0)?;
         }
-        archive.raise(match core.views.load().directory.version() {
-            LISTS_OF_TERMS.. => Format::Lists,
-            RUNS_OF_IDS => Format::Runs,
-            HELD_EVENTS => Format::Buckets,
-            _ => Format::Rows,
-        })?;
+        if is_due && archive.take_index_damage() {
+            tracing::warn!(
+                "the audit search index is damaged: affected searches read the blocks instead and \
+                 are slower; check this node's disk"
+            );
+        }
         let is_low = core.trail.backlog.lock().is_low;
         if (core::mem::take(&mut self.has_summarized) || is_due) && !is_low {
             self.has_summarized = archive.summarize()?;

@@ -1,0 +1,28 @@
+//! The encoding of blocks, log entries and outbox rows: protobuf, compressed with LZ4.
+
+use bytes::Bytes;
+use prost::Message;
+
+use crate::BadBlock;
+
+/// Encodes and compresses a message. The first four bytes are its uncompressed size.
+pub(crate) fn compress(message: &impl Message) -> Bytes {
+    lz4_flex::compress_prepend_size(&message.encode_to_vec()).into()
+}
+
+/// Reverses [`compress`]. Input that exceeds `bytes_max`, compressed or not, is rejected before
+/// anything is allocated for it.
+pub(crate) fn decompress<M: Message + Default>(
+    bytes: &[u8],
+    bytes_max: usize,
+) -> Result<M, BadBlock> {
+    let (size, compressed) = lz4_flex::block::uncompressed_size(bytes).map_err(|_| BadBlock)?;
+    if size.max(compressed.len()) > bytes_max {
+        return Err(BadBlock);
+    }
+    let plain = lz4_flex::decompress(compressed, size).map_err(|_| BadBlock)?;
+    if plain.len() != size {
+        return Err(BadBlock);
+    }
+    M::decode(Bytes::from(plain)).map_err(|_| BadBlock)
+}
