@@ -12,7 +12,6 @@
 mod golden;
 mod group;
 mod history;
-mod holds;
 mod log;
 mod machine;
 mod network;
@@ -29,7 +28,6 @@ pub use group::{
     StartError, Timings, forget_group, is_half_forgotten, is_remembered, remembered,
 };
 pub use history::History;
-pub use holds::{held_payload, hold_key, holds_prefix};
 pub use machine::{Applied, Committed, EntryPosition, Frozen, Machine, applied_index};
 pub use network::{Transport, TransportError};
 pub use recovery::{LogEnd, begin_at, commit_tail, log_end, tail};

@@ -9,6 +9,7 @@ use std::{io, sync::Arc};
 use bytes::Bytes;
 use openraft::{
     LogState, OptionalSend, RaftLogReader,
+    entry::RaftEntry,
     storage::{IOFlushed, RaftLogStorage},
 };
 use parking_lot::Mutex;
@@ -17,7 +18,7 @@ use tidegate_replica::GroupId;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
-    holds, row,
+    row,
     tail::{self, Tail},
     types::{Entry, LogId, Types, Vote},
     wire::{self, EntryW, LogIdW, VoteW},
@@ -25,10 +26,6 @@ use crate::{
 
 /// Entries that one read gives at most; openraft asks again.
 const READ_MAX: u64 = 4_096;
-/// A purge that has met holds is tried again after so many entries.
-const FINISH_EVERY: u64 = 2_048;
-/// A purge deletes so many indexes without looking whether they have entries.
-const BLIND_MAX: u64 = 1 << 17;
 /// Bytes of entries that one append to a peer carries at most: below the transport's message limit.
 const APPEND_BYTES: usize = 2 << 20;
 
@@ -38,10 +35,6 @@ pub(crate) struct GroupLog {
     group: GroupId,
     store: NodeStore,
     tail: Arc<Mutex<Tail>>,
-    /// The index of the last purge, while entries up to it are still held.
-    unfinished: Option<u64>,
-    /// The store has no entry below this index. A scan from 0 would walk over all deleted rows.
-    floor: u64,
 }
 
 pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) -> io::Error {
@@ -50,7 +43,7 @@ pub(crate) fn io_error(error: impl std::error::Error + Send + Sync + 'static) ->
 
 impl GroupLog {
     pub(crate) fn new(group: GroupId, store: NodeStore) -> Self {
-        Self { group, store, tail: Arc::default(), unfinished: None, floor: 0 }
+        Self { group, store, tail: Arc::default() }
     }
 
     fn meta_key(&self, name: &str) -> Bytes {
@@ -96,63 +89,13 @@ impl GroupLog {
         Ok(())
     }
 
-    /// Removes the entries up to an index, but for those that are held.
-    fn remove_unheld(&mut self, upto: u64, batch: &mut Batch) -> io::Result<()> {
-        let held = holds::held(self.group, &self.store)?.filter(|held| *held.start() <= upto);
-        self.unfinished = held.is_some().then_some(upto);
-        let kept = held.as_ref().map_or(upto.saturating_add(1), |held| *held.start());
-        if kept > self.floor {
-            self.remove_purged(self.floor, kept - 1, batch)?;
-            self.floor = kept;
-        }
-        held.map_or(Ok(()), |held| self.remove_purged(held.end().saturating_add(1), upto, batch))
-    }
-
-    /// Removes the entries from `from` to `to`, mostly without reading them.
-    fn remove_purged(&self, from: u64, to: u64, batch: &mut Batch) -> io::Result<()> {
-        let (start, end) = (self.log_key(from), self.log_key(to));
-        let first =
-            self.store.engine().scan(Tree::Log, Bound::Included(&start), Bound::Included(&end), 1);
-        // The key has the index, so a damaged row stops no purge.
-        let first = first.map_err(io_error)?.pop().and_then(|(key, _)| index_of(&key));
-        let Some(first) = first else { return Ok(()) };
-        if to.saturating_sub(first) > BLIND_MAX {
-            // A snapshot has come from far beyond the log's end, or beyond its held entries.
-            return self.remove(first, to, batch);
-        }
-        for index in first..=to {
-            batch.delete(Tree::Log, self.log_key(index));
-        }
-        Ok(())
-    }
-
     fn apply(&self, batch: &Batch) -> io::Result<()> {
         self.store.engine().apply(batch).map_err(io_error)
     }
 }
 
-pub(crate) fn read_row(row: &Bytes) -> io::Result<Entry> {
+fn read_row(row: &Bytes) -> io::Result<Entry> {
     wire::read_entry(row::open::<EntryW>(row)?).map_err(io_error)
-}
-
-fn index_of(key: &[u8]) -> Option<u64> {
-    key.last_chunk().copied().map(u64::from_be_bytes)
-}
-
-/// The id of the log's last entry, or `known` if none is behind that. Held entries stay behind a purge,
-/// and it does not read those.
-pub(crate) fn last_id(
-    group: GroupId,
-    store: &NodeStore,
-    known: Option<LogId>,
-) -> io::Result<Option<LogId>> {
-    let last = store.engine().last(Tree::Log, &NodeStore::group_key(group, &[]));
-    match last.map_err(io_error)? {
-        Some((key, row)) if index_of(&key) > known.as_ref().map(|id| id.index) => {
-            Ok(Some(read_row(&row)?.log_id))
-        }
-        _ => Ok(known),
-    }
 }
 
 fn ends(range: &impl RangeBounds<u64>) -> (u64, u64) {
@@ -198,7 +141,12 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn get_log_state(&mut self) -> Result<LogState<Types>, io::Error> {
         let purged: Option<LogIdW> = self.meta("purged")?;
         let purged = purged.map(wire::read_log_id);
-        let last = last_id(self.group, &self.store, purged)?;
+        let prefix = NodeStore::group_key(self.group, &[]);
+        let last = self.store.engine().last(Tree::Log, &prefix).map_err(io_error)?;
+        let last = match last {
+            Some((_, row)) => Some(read_row(&row)?.log_id()),
+            None => purged,
+        };
         Ok(LogState { last_purged_log_id: purged, last_log_id: last })
     }
 
@@ -235,12 +183,6 @@ impl RaftLogStorage<Types> for GroupLog {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         let mut batch = Batch::default();
-        // Entries that waited for the next purge would reach sled.
-        if let Some(upto) = self.unfinished
-            && entries.iter().any(|entry| entry.log_id.index.is_multiple_of(FINISH_EVERY))
-        {
-            self.remove_unheld(upto, &mut batch)?;
-        }
         for entry in &entries {
             batch.put(Tree::Log, self.log_key(entry.log_id.index), row::seal(&wire::entry(entry)));
         }
@@ -267,8 +209,58 @@ impl RaftLogStorage<Types> for GroupLog {
     async fn purge(&mut self, log_id: LogId) -> Result<(), io::Error> {
         let mut batch = Batch::default();
         batch.put(Tree::Meta, self.meta_key("purged"), row::seal(&wire::log_id(&log_id)));
-        self.remove_unheld(log_id.index, &mut batch)?;
+        // The log has no gaps, so its first key determines all the others and no entry is loaded.
+        let (start, end) = (self.log_key(0), self.log_key(log_id.index));
+        let engine = self.store.engine();
+        let first = engine.scan(Tree::Log, Bound::Included(&start), Bound::Included(&end), 1);
+        let first = first.map_err(io_error)?.pop().and_then(|(key, _)| key.last_chunk().copied());
+        match (first, engine.get(Tree::Log, &end).map_err(io_error)?) {
+            (Some(first), Some(_)) => {
+                for index in u64::from_be_bytes(first)..=log_id.index {
+                    batch.delete(Tree::Log, self.log_key(index));
+                }
+            }
+            // An installed snapshot can be arbitrarily far beyond the end of the log.
+            _ => self.remove(0, log_id.index, &mut batch)?,
+        }
         self.tail.lock().purge(log_id.index);
         self.apply(&batch)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use openraft::{EntryPayload, storage::RaftLogStorageExt as _};
+    use tidegate_store::{Committer, Engine, MemoryEngine};
+
+    use super::*;
+    use crate::types::{LeaderId, Payload};
+
+    fn id(index: u64) -> LogId {
+        LogId::new(LeaderId { term: 1, node_id: 1 }, index)
+    }
+
+    #[tokio::test]
+    async fn purge_removes_corrupt_entries_and_accepts_an_index_beyond_the_log() {
+        for (upto, remaining) in [(7, 2), (20, 0), (1 << 40, 0)] {
+            let engine: Arc<dyn Engine> = Arc::new(MemoryEngine::default());
+            let store = NodeStore::open(engine.clone(), Committer::inline(engine.clone())).unwrap();
+            let mut log = GroupLog::new(GroupId(1), store);
+            let entry = |index| Entry {
+                log_id: id(index),
+                payload: EntryPayload::Normal(Payload { time: 0, bytes: "x".into() }),
+            };
+            log.blocking_append((1..10).map(entry)).await.unwrap();
+            let mut batch = Batch::default();
+            for index in [1, 7] {
+                batch.put(Tree::Log, log.log_key(index), "corrupt");
+            }
+            engine.apply(&batch).unwrap();
+
+            log.purge(id(upto)).await.unwrap();
+            let rows = engine.scan(Tree::Log, Bound::Unbounded, Bound::Unbounded, usize::MAX);
+            assert_eq!(rows.unwrap().len(), remaining);
+            assert_eq!(log.get_log_state().await.unwrap().last_log_id, Some(id(upto.max(9))));
+        }
     }
 }

@@ -16,11 +16,11 @@ use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, Tree};
 
 use crate::{
-    log::{io_error, last_id, read_row},
+    log::io_error,
     machine::{Committed, Driver, Machine, read_applied},
     row,
     types::{Entry, LeaderId, LogId, Membership, StoredMembership},
-    wire::{self, AppliedW, LogIdW, VoteW},
+    wire::{self, AppliedW, EntryW, LogIdW, VoteW},
 };
 
 /// Rows of the log that one step reads or removes.
@@ -43,12 +43,18 @@ pub struct LogEnd {
 /// The store can't be read.
 pub fn log_end(group: GroupId, store: &NodeStore) -> io::Result<LogEnd> {
     let applied = read_applied(group, store)?.last.map(wire::read_log_id);
-    let end = last_id(group, store, applied)?.max(applied);
+    let last = store.engine().last(Tree::Log, &NodeStore::group_key(group, &[]));
+    let last = last.map_err(io_error)?.map(|(_, row)| read_entry(&row)).transpose()?;
+    let end = last.map(|entry| entry.log_id).max(applied);
     Ok(LogEnd {
         term: end.map_or(0, |id| id.leader_id.term),
         last: end.map_or(0, |id| id.index),
         applied: applied.map_or(0, |id| id.index),
     })
+}
+
+fn read_entry(row: &bytes::Bytes) -> io::Result<Entry> {
+    wire::read_entry(row::open::<EntryW>(row)?).map_err(io_error)
 }
 
 /// The entries of the log behind `after`, in their order.
@@ -57,7 +63,7 @@ fn entries(group: GroupId, store: &NodeStore, after: u64) -> io::Result<Vec<Entr
     let (from, to) = (key(after), key(u64::MAX));
     let rows =
         store.engine().scan(Tree::Log, Bound::Excluded(&from), Bound::Included(&to), usize::MAX);
-    rows.map_err(io_error)?.iter().map(|(_, row)| read_row(row)).collect()
+    rows.map_err(io_error)?.iter().map(|(_, row)| read_entry(row)).collect()
 }
 
 /// The entries of the log that this node has not applied, in their order, as a machine would be given them.

@@ -26,7 +26,7 @@ use std::{
 use futures::future::join_all;
 use parking_lot::RwLock;
 use prost::Message;
-use tidegate_consensus::Group;
+use tidegate_consensus::{Group, forget_group};
 use tidegate_model::record::Placement;
 use tidegate_proto::peer::v1::{IntroduceRequest, IntroduceResponse};
 use tidegate_replica::{GroupId, NodeId};
@@ -35,7 +35,6 @@ use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tonic::Status;
 
 use crate::{
-    audit::pending::forget_group,
     core::{Core, Standing},
     dial::OTHER_KEY,
     gossip::oldest,

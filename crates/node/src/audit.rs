@@ -2,12 +2,12 @@
 //!
 //! Both doors wrap each call in a [`Call`]. Its event waits in the backlog until [`writer`] signs it into
 //! a block, and [`pull`] brings the blocks of all nodes to all nodes. An event that must not be lost is
-//! also in the store before the client has its answer: see [`pending`].
+//! also in the store before the client has its answer: see [`outbox`].
 
 mod backlog;
 pub(crate) mod call;
 pub(crate) mod facts;
-pub(crate) mod pending;
+pub(crate) mod outbox;
 pub(crate) mod pull;
 pub(crate) mod reading;
 pub(crate) mod sign_in;

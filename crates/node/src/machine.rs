@@ -17,7 +17,7 @@ use tidegate_replica::{Clock, Dot, Frame, GroupId, Message, Origin, Record, Repl
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
-    audit::pending::Applying,
+    audit::outbox::ChangeEvents,
     gossip::{Gossip, Input},
     platform::Platform,
     telemetry::metrics::{GroupLabel, Metrics},
@@ -403,7 +403,7 @@ impl Machine for GroupMachine {
         let origin = self.origin;
         let (mut responses, mut frames) = (Vec::with_capacity(entries.len()), Vec::new());
         let (mut records, mut local) = (Vec::new(), Vec::new());
-        let mut events = Applying::of(self.group, inner.state.version());
+        let mut events = ChangeEvents::default();
         for Committed { at, payload } in entries {
             let envelope = payload.as_ref().map(Envelope::from_bytes).transpose();
             // An envelope that can't be read changes nothing, and is refused in the same way at every voter.
@@ -413,8 +413,7 @@ impl Machine for GroupMachine {
                 continue;
             };
             let applied = self.applied(&mut inner.state, *at, &envelope, &records)?;
-            let carried = (payload.as_deref().unwrap_or_default(), envelope.audit);
-            events.add(carried, at.index, &applied.outcome);
+            events.add(self.group, at.index, &envelope.audit, &applied.outcome);
             responses.push(applied.outcome.encode_to_vec().into());
             let trace = (!envelope.trace.is_empty()).then_some(envelope.trace);
             add_to(&mut frames, origin, at.index, &applied.records, trace);

@@ -9,7 +9,7 @@ use std::{
 use parking_lot::Mutex;
 use tidegate_consensus::{
     Group, GroupConfig, RaftMessage, Timings, Transport, TransportError, applied_index,
-    is_half_forgotten, is_remembered, remembered,
+    forget_group, is_half_forgotten, is_remembered, remembered,
 };
 use tidegate_replica::{GroupId, Member, NodeId, Origin, RegionName};
 use tidegate_service::View;
@@ -17,7 +17,6 @@ use tidegate_store::{NodeStore, StoreError};
 
 use crate::{
     admission,
-    audit::pending::forget_group,
     core::Core,
     forks::Forks,
     gossip::Input,

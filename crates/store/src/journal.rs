@@ -20,14 +20,6 @@ use crate::{Batch, Op, StoreError, overlay::Layer};
 const MAGIC: &[u8; 8] = b"TGJRNL01";
 /// Length and checksum.
 const HEAD: usize = 8;
-/// A buffer of up to so many bytes is used again. A new one costs a fault for each of its pages.
-const SPARE_BYTES: usize = 1 << 20;
-
-/// An empty buffer, with the memory of this one unless that is much.
-pub(crate) fn emptied(mut buffer: Vec<u8>) -> Vec<u8> {
-    buffer.clear();
-    if buffer.capacity() > SPARE_BYTES { Vec::new() } else { buffer }
-}
 
 /// Adds a batch to a body.
 pub(crate) fn write_rows(batch: &Batch, body: &mut Vec<u8>) {
@@ -152,8 +144,6 @@ pub(crate) struct Journal {
     file: File,
     /// Bytes that are whole frames.
     length: u64,
-    /// The emptied buffer of the last frame.
-    spare: Vec<u8>,
 }
 
 impl Journal {
@@ -168,8 +158,7 @@ impl Journal {
             Ok(file)
         };
         let file = make().map_err(|e: io::Error| failed(&e))?;
-        let length = MAGIC.len() as u64;
-        Ok(Self { folder: folder.into(), number, file, length, spare: Vec::new() })
+        Ok(Self { folder: folder.into(), number, file, length: MAGIC.len() as u64 })
     }
 
     /// Appends a frame, and waits for the device when `sync`.
@@ -178,8 +167,7 @@ impl Journal {
     /// [`StoreError::Full`]: nothing was appended. Any other: what the device holds is not known.
     pub(crate) fn append(&mut self, body: &[u8], sync: bool) -> Result<(), StoreError> {
         let length = u32::try_from(body.len()).map_err(|_| StoreError::TooLarge(body.len()))?;
-        let mut frame = core::mem::take(&mut self.spare);
-        frame.reserve(HEAD + body.len());
+        let mut frame = Vec::with_capacity(HEAD + body.len());
         frame.put_u32_le(length);
         frame.put_u32_le(crc32fast::hash(body));
         frame.put_slice(body);
@@ -191,7 +179,6 @@ impl Journal {
             return Err(failed(&error));
         }
         self.length += frame.len() as u64;
-        self.spare = emptied(frame);
         if sync {
             self.file.sync_data().map_err(|e| StoreError::Io(e.to_string()))?;
         }

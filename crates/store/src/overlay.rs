@@ -47,33 +47,30 @@ impl Leaving {
 #[derive(Debug, Default)]
 pub(crate) struct Overlay {
     gathered: Layer,
-    /// Bytes of the gathered rows of the log, and of all others.
-    bytes: (usize, usize),
+    bytes: usize,
     leaving: Arc<Layer>,
     /// The rows of the log from each older journal, the oldest first.
     logs: VecDeque<Arc<Layer>>,
 }
 
 impl Overlay {
-    /// Adds a batch. Gives [`Self::bytes`].
+    /// Adds a batch. Gives the bytes that are gathered now.
     pub(crate) fn add(&mut self, batch: &Batch) -> usize {
         for op in batch.ops() {
-            let (tree, key, value) = match op {
-                Op::Put { tree, key, value } => (*tree, full(*tree, key), Some(value.clone())),
-                Op::Delete { tree, key } => (*tree, full(*tree, key), None),
+            let (key, value) = match op {
+                Op::Put { tree, key, value } => (full(*tree, key), Some(value.clone())),
+                Op::Delete { tree, key } => (full(*tree, key), None),
             };
-            let bytes = if tree == Tree::Log { &mut self.bytes.0 } else { &mut self.bytes.1 };
             // A row that is written twice counts twice: the bound is on work, not on memory alone.
-            *bytes += key.len() + value.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD;
+            self.bytes += key.len() + value.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD;
             self.gathered.insert(key, value);
         }
-        self.bytes()
+        self.bytes
     }
 
-    /// Bytes that are gathered: those of the log or those of the other trees, whichever are more.
-    /// A hand-over pays for the other trees alone, so longer entries don't bring it sooner.
+    /// Bytes that are gathered.
     pub(crate) fn bytes(&self) -> usize {
-        self.bytes.0.max(self.bytes.1)
+        self.bytes
     }
 
     /// What is here about a key: `None` when nothing is.
@@ -99,7 +96,7 @@ impl Overlay {
         let mut rows = core::mem::take(&mut self.gathered);
         let mut log = rows.split_off(&[Tree::Log as u8][..]);
         rows.append(&mut log.split_off(&[Tree::Log as u8 + 1][..]));
-        (self.bytes, self.leaving) = ((0, 0), Arc::new(rows));
+        (self.bytes, self.leaving) = (0, Arc::new(rows));
         self.logs.push_back(Arc::new(log));
         let journals = self.logs.len().saturating_sub(held);
         Leaving { rows: Arc::clone(&self.leaving), logs: self.logs.clone().into(), journals }

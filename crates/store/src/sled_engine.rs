@@ -27,11 +27,11 @@ use crate::{
     overlay::{Leaving, Overlay, laid_over},
 };
 
-/// Bytes of the log, or of all other trees, that are gathered before a hand-over to the database. Many rewrites of a row become one.
-/// The start after a crash reads no more than ten times this.
-const GATHERED_MAX: usize = 12 << 20;
+/// Bytes that are gathered before they are handed to the database: many rewrites of a row become one, and the start after a crash reads
+/// no more than four times this.
+const GATHERED_MAX: usize = 16 << 20;
 /// Older journals that are kept for their rows of Raft's log. With the present one they hold what a busy group writes between two purges.
-const HELD_JOURNALS: usize = 3;
+const HELD_JOURNALS: usize = 2;
 /// They are kept only while the disk has so many bytes beyond its reserve.
 const HOLDING_ROOM: u64 = 256 << 20;
 /// Bytes of a segment of the database file. sled writes whatever exceeds a quarter of it into a file of its own, without an fsync. A
@@ -97,8 +97,6 @@ struct Writing {
     /// Older journals whose rows of the log are held back, the oldest first.
     held: Vec<PathBuf>,
     handing_over: Option<JoinHandle<()>>,
-    /// The emptied body of the last frame. It takes the rows of the next but one.
-    spare: Vec<u8>,
 }
 
 /// sled in a folder.
@@ -246,12 +244,7 @@ impl SledEngine {
             shared: Arc::new(shared),
             options,
             gathered_max: GATHERED_MAX,
-            writing: Mutex::new(Writing {
-                journal,
-                held: Vec::new(),
-                handing_over: None,
-                spare: Vec::new(),
-            }),
+            writing: Mutex::new(Writing { journal, held: Vec::new(), handing_over: None }),
             space: Mutex::default(),
         })
     }
@@ -261,10 +254,8 @@ impl SledEngine {
         let writing = &mut *self.writing.lock();
         // Sled gets the held rows while the disk still has room for them.
         let is_tight = self.available() < self.options.reserve_bytes.saturating_add(HOLDING_ROOM);
-        // It then gets the log together with the other rows, and both must fit into the reserve.
-        let (held, bytes_max) =
-            if is_tight { (0, self.gathered_max / 2) } else { (HELD_JOURNALS, self.gathered_max) };
-        let due = self.log(writing)? > bytes_max || writing.held.len() > held;
+        let held = if is_tight { 0 } else { HELD_JOURNALS };
+        let due = self.log(writing)? > self.gathered_max || writing.held.len() > held;
         if !due {
             return Ok(());
         }
@@ -299,17 +290,13 @@ impl SledEngine {
         self.shared.check_whole()?;
         let (body, bytes) = {
             let mut gathered = self.shared.gathered.lock();
-            if gathered.unlogged.is_empty() {
-                return Ok(gathered.overlay.bytes());
-            }
-            let spare = core::mem::take(&mut writing.spare);
-            (core::mem::replace(&mut gathered.unlogged, spare), gathered.overlay.bytes())
+            (core::mem::take(&mut gathered.unlogged), gathered.overlay.bytes())
         };
+        if body.is_empty() {
+            return Ok(bytes);
+        }
         match writing.journal.append(&body, self.options.sync == SyncMode::Fsync) {
-            Ok(()) => {
-                writing.spare = journal::emptied(body);
-                Ok(bytes)
-            }
+            Ok(()) => Ok(bytes),
             Err(error @ StoreError::Full { .. }) => {
                 // Nothing was written: the next sync tries again, in the same order.
                 let unlogged = &mut self.shared.gathered.lock().unlogged;

@@ -1,4 +1,7 @@
 //! Three voters in one process, and openraft's own suite on our log.
+//!
+//! The cluster tests run on tokio's paused clock, so sleeps and Raft timeouts take no real time and
+//! do not depend on the machine's load.
 
 use core::{
     ops::Bound,
@@ -225,7 +228,7 @@ impl Cluster {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn writes_survive_the_leader_and_a_lagging_node_gets_a_snapshot() {
     let mut cluster = Cluster::start().await;
     for n in 0..20 {
@@ -267,7 +270,7 @@ async fn writes_survive_the_leader_and_a_lagging_node_gets_a_snapshot() {
 
 /// A clock that goes back, at another leader or at the same one, does not take the entries' times with it: also not at a node that
 /// got the earlier entries as a snapshot.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn entry_times_never_go_back_and_are_the_same_at_every_node() {
     let mut cluster = Cluster::start().await;
     cluster.propose("early").await;
@@ -305,7 +308,7 @@ async fn entry_times_never_go_back_and_are_the_same_at_every_node() {
 }
 
 /// All three lose power at once, again and again: whatever was answered is there, in the order in which it was answered.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_cluster_that_loses_power_keeps_what_it_answered() {
     let mut cluster = Cluster::start().await;
     let mut answered = Vec::new();
@@ -337,7 +340,7 @@ async fn a_cluster_that_loses_power_keeps_what_it_answered() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn leadership_moves_when_asked() {
     let cluster = Cluster::start().await;
     cluster.propose("one").await;
@@ -359,7 +362,7 @@ async fn leadership_moves_when_asked() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn without_a_quorum_nothing_is_promised_and_afterwards_nothing_is_lost() {
     let mut cluster = Cluster::start().await;
     let kept = cluster.propose("kept").await;
@@ -400,7 +403,7 @@ async fn crowd(group: &Group, deadline: Duration) -> Vec<Result<Proposed, Propos
         .await
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn each_caller_of_a_round_gets_its_own_outcome() {
     let cluster = Cluster::start().await;
     cluster.propose("first").await;
@@ -468,7 +471,7 @@ fn openrafts_suite_passes_on_sled() {
 }
 
 /// Two of three are lost; the third brings what its log holds, begins anew behind it by itself, and takes others in by a snapshot.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_survivor_begins_anew_behind_all_that_its_log_held() {
     let mut cluster = Cluster::start().await;
     let mut written = 0;

@@ -39,7 +39,7 @@ use super::{
     backlog::Payer,
     check_writable,
     facts::{self, Named},
-    now, operator, pending, unrecorded,
+    now, operator, outbox, unrecorded,
 };
 use crate::{carrying, core::Core, dial::PeerIdentity, operations, upgrade};
 
@@ -343,7 +343,7 @@ async fn make_durable(core: &Core, event: &Sketch) -> Result<(), ServiceError> {
     if is_session {
         check_writable(core)?;
     }
-    if pending::keep(core, event).await.is_ok() {
+    if outbox::persist(core, event).await.is_ok() {
         return Ok(());
     }
     core.trail.troubles.lock().insert("its store has not taken records that must be durable");

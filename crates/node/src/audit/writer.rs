@@ -17,7 +17,7 @@ use tidegate_audit::{
 use tidegate_model::version::{HELD_EVENTS, LISTS_OF_TERMS, RUNS_OF_IDS};
 use tidegate_policy::AccountId;
 
-use super::{DAY_MILLIS, now, operator, pending, raise, report};
+use super::{DAY_MILLIS, now, operator, outbox, raise, report};
 use crate::{core::Core, operations};
 
 /// Events of reads are durable after this time and one write.
@@ -148,7 +148,7 @@ pub(crate) struct Writer {
     age: u64,
     has_expired: bool,
     has_summarized: bool,
-    settling: pending::Settling,
+    outbox: outbox::Drainer,
 }
 
 impl Writer {
@@ -252,7 +252,7 @@ impl Writer {
             }
             _ => {}
         }
-        self.settling.turn(core);
+        self.outbox.run_once(core);
         if let Err(error) = self.tend(core) {
             tracing::warn!(%error, "the audit trail was not tended");
         }

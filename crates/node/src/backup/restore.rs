@@ -6,6 +6,7 @@
 use std::{collections::BTreeMap, io::Read, path::PathBuf, sync::Arc};
 
 use prost::Message as _;
+use tidegate_consensus::begin_at;
 use tidegate_model::{
     DirectoryState, Key,
     record::{AccountPlacement, Cluster, Placement},
@@ -16,7 +17,6 @@ use tidegate_store::{Committer, Engine, NodeStore, SledEngine, StoreError, Tree}
 use super::{Backup, BackupError, Image};
 use crate::{
     StartError,
-    audit::pending::begin_at,
     config::NodeConfig,
     founding::nodes,
     machine::{generations, read_chunks},

@@ -1,6 +1,6 @@
 //! A group's machine on a store in memory: what it hands on, what a snapshot brings, and what becomes of a group that gossip brought before.
 
-mod holds;
+mod outbox;
 
 use tidegate_model::{
     CallerRef, Command, Key,

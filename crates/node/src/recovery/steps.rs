@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_consensus::{Machine, commit_tail, log_end, tail};
+use tidegate_consensus::{Machine, begin_at, commit_tail, forget_group, log_end, tail};
 use tidegate_proto::peer::v1::{
     RecoverGroup, RecoverRequest, RecoverResponse, RecoveryState, RecoveryStep,
 };
@@ -17,7 +17,6 @@ use super::{
 };
 use crate::{
     admission,
-    audit::pending::{begin_at, forget_group},
     core::Core,
     gossip::Input,
     machine::{Around, GroupMachine, generations, joining},

@@ -1,12 +1,12 @@
-//! How fast three voters of one process commit, each with a disk of its own: a sanity check by default, a measurement when asked.
+//! Commit throughput and latency of three voters in one process, each with its own store on disk.
 //!
-//! `TIDEGATE_THROUGHPUT_SECONDS=10 cargo test -p tidegate-consensus --test throughput -- --nocapture`
+//! `TIDEGATE_THROUGHPUT_SECONDS=10 cargo bench -p tidegate-consensus --bench throughput`
 #![allow(
     missing_docs,
     clippy::unwrap_used,
     clippy::expect_used,
     clippy::indexing_slicing,
-    reason = "a test"
+    reason = "a benchmark"
 )]
 
 use std::{
@@ -145,9 +145,8 @@ async fn measure(leader: &Group, clients: usize, duration: Duration) -> (f64, Du
     (rate, times[times.len() / 2], times[times.len() * 99 / 100])
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "a measurement: run it alone, in release, on an idle machine"]
-async fn three_voters_commit_durably_at_a_useful_rate() {
+#[tokio::main(worker_threads = 2)]
+async fn main() {
     let seconds =
         std::env::var("TIDEGATE_THROUGHPUT_SECONDS").ok().and_then(|s| s.parse().ok()).unwrap_or(1);
     let folders: Vec<_> = (0..3).map(|_| tempfile::tempdir().unwrap()).collect();
