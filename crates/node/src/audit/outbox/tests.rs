@@ -3,7 +3,7 @@
 use core::cell::{Cell, RefCell};
 use std::sync::Arc;
 
-use tidegate_model::Rejection;
+use tidegate_model::{Rejection, RejectionKind};
 use tidegate_store::{Committer, Engine, MemoryEngine};
 
 use super::*;
@@ -196,7 +196,8 @@ fn pass_is_bounded_by_rows_and_by_bytes() {
 fn no_row_for_entries_without_an_event_or_for_a_migrating_account() {
     let (mut changes, mut batch) = (ChangeEvents::default(), Batch::default());
     changes.add(GROUP, 1, &[], &Outcome::default());
-    let migrating = Outcome { result: Some(OutcomeResult::Rejection(MIGRATING)) };
+    let rejection = Rejection::new(RejectionKind::AccountElsewhere, "migrating");
+    let migrating = Outcome { result: Some(OutcomeResult::Rejection(rejection)) };
     changes.add(GROUP, 2, &audit_field(named("a")), &migrating);
     changes.write(&mut batch, 1);
     assert!(batch.is_empty());
