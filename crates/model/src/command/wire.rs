@@ -10,9 +10,6 @@ use super::{Envelope, Outcome, OutcomeResult, ReplyBox};
 use crate::rejection::Rejection;
 
 impl Envelope {
-    /// The tag of [`Self::audit`]. A door appends that field to the encoded envelope.
-    pub const AUDIT_TAG: u32 = 7;
-
     /// The envelope as bytes.
     pub fn to_bytes(&self) -> Bytes {
         self.encode_to_vec().into()
