@@ -527,10 +527,10 @@ def names_of_other_nodes(s: Stage) -> None:
     n2 = Door(s.door.cluster, pathlib.Path(__file__).parents[2] / "proto", "n2").caller(s.root.key)
     n2.do(CONTAIN, target={"access_key_id": s.user().key.id}, reason="a test", duration="60s")
     time.sleep(1)
-    before = known(n1.ComeBack(messages.ComeBackRequest(node=5, learns=True), timeout=10))
+    before = known(n1.ComeBack(messages.ComeBackRequest(node=5), timeout=10))
     writer, upto = next((origin, upto) for origin, upto in before.items() if origin[:9] == b"\x01" + struct.pack(">Q", 2))
     frame = field(1, writer) + field(2, upto) + field(3, upto + 1_000)
-    forged = messages.ComeBackRequest(node=5, learns=True, frames=[field(1, 1) + field(2, frame) + field(3, 1)])
+    forged = messages.ComeBackRequest(node=5, frames=[field(1, 1) + field(2, frame) + field(3, 1)])
     s.root.do("MembershipService/EvictNode", id=5)
     for _ in range(20):
         after = known(n1.ComeBack(forged, timeout=10))

@@ -39,7 +39,7 @@ pub struct History {
     /// The log index of the last applied entry.
     #[prost(uint64, tag = "1")]
     pub index: u64,
-    /// The oldest epoch stands first. A store of an older build has none until the next election.
+    /// The oldest epoch stands first.
     #[prost(message, repeated, tag = "2")]
     pub(crate) epochs: Vec<Epoch>,
 }

@@ -200,7 +200,6 @@ pub(crate) struct AppliedW {
     pub(crate) membership: Option<MembershipW>,
     #[prost(uint64, tag = "3")]
     pub(crate) time: u64,
-    /// An older build drops it, so that it never lacks an epoch.
     #[prost(message, optional, tag = "4")]
     pub(crate) history: Option<History>,
 }

@@ -1,14 +1,15 @@
-//! Golden bytes: what older builds stored and sent, kept in `testdata/` and read and written back unchanged by every later build.
+//! Golden files for everything that is stored or sent, so that no format changes by accident.
 //!
-//! The one idea: nobody writes samples by hand. [`Form::message`] finds the fields of a message by trying them out ([`schema`]), and fills
-//! each one and each variant. A field that stands in no line of its file is a failure, so a new field or command can't be forgotten.
+//! Samples are generated: [`Form::message`] discovers the fields of a message by probing
+//! ([`schema`]) and fills every field and variant. A golden file has one line per sample, with the
+//! name of the form and its bytes in hexadecimal.
 //!
-//! A file has a line for each sample: the name of the form and its bytes in hexadecimal. Lines are added with
-//! `TIDEGATE_GOLDEN=add cargo test golden`; nothing changes or removes one.
+//! Until the first tagged release, formats change in place and the files are regenerated in the
+//! same commit: `TIDEGATE_GOLDEN=update cargo test --workspace --lib golden`.
 
 mod schema;
 
-use std::{collections::BTreeSet, fmt::Write, fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
 use prost::Message;
 use schema::Schema;
@@ -21,8 +22,6 @@ pub(crate) type Rewrite = fn(&[u8]) -> Option<Vec<u8>>;
 pub struct Form {
     name: String,
     rewrite: Rewrite,
-    /// The fields, where it is a message.
-    schema: Option<Schema>,
     samples: Vec<Vec<u8>>,
 }
 
@@ -31,81 +30,63 @@ impl Form {
     pub fn message<M: Message + Default>() -> Self {
         let path = core::any::type_name::<M>();
         let rewrite: Rewrite = |bytes| M::decode(bytes).ok().map(|m| m.encode_to_vec());
-        let schema = Schema::of(rewrite);
-        let samples = schema.samples(rewrite);
+        let samples = Schema::of(rewrite).samples(rewrite);
         let name = path.rsplit("::").next().unwrap_or(path).to_owned();
-        Self { name, rewrite, schema: Some(schema), samples }
+        Self { name, rewrite, samples }
     }
 
     /// Bytes of another kind, with a sample of each sort that there is.
     pub fn bytes(name: &str, samples: impl IntoIterator<Item = Vec<u8>>, rewrite: Rewrite) -> Self {
         let samples = samples.into_iter().collect();
-        Self { name: name.to_owned(), rewrite, schema: None, samples }
+        Self { name: name.to_owned(), rewrite, samples }
     }
 
     /// Its name, as it stands in the file.
     pub fn name(&self) -> &str {
         &self.name
     }
-
-    /// Describes bytes: by the paths of the fields in them, or by themselves.
-    fn shown(&self, bytes: &[u8]) -> BTreeSet<Vec<u32>> {
-        match &self.schema {
-            Some(schema) => schema.paths(bytes),
-            None => BTreeSet::from([bytes.iter().copied().map(u32::from).collect()]),
-        }
-    }
 }
 
-/// Holds forms against their file. Gives what is wrong, a line each. With `TIDEGATE_GOLDEN=add` it first adds what is missing.
+/// Compares the samples of `forms` with a golden file, and returns one message per problem.
+///
+/// With `TIDEGATE_GOLDEN=update`, rewrites the file first.
 pub fn check(file: &Path, forms: &[Form]) -> Vec<String> {
-    let add = std::env::var_os("TIDEGATE_GOLDEN").is_some_and(|v| v == "add");
-    check_text(&fs::read_to_string(file).unwrap_or_default(), forms, |added| {
-        let folder = file.parent().map_or(Ok(()), fs::create_dir_all);
-        let old = fs::read_to_string(file).unwrap_or_default();
-        add && folder.and_then(|()| fs::write(file, old + added)).is_ok()
-    })
+    let update = std::env::var_os("TIDEGATE_GOLDEN").is_some_and(|value| value == "update");
+    check_file(file, forms, update)
 }
 
-/// The check itself. `keep` takes the lines that are missing, and says whether it kept them.
-fn check_text(text: &str, forms: &[Form], keep: impl FnOnce(&str) -> bool) -> Vec<String> {
-    let mut wrong = Vec::new();
-    let mut shown = vec![BTreeSet::new(); forms.len()];
-    for (n, line) in text.lines().enumerate() {
-        let mut say = |what: &str| wrong.push(format!("line {}: {what}", n + 1));
-        let Some((name, bytes)) = line.split_once(' ') else {
-            say("it has no bytes");
-            continue;
-        };
-        let form = forms.iter().zip(&mut shown).find(|(form, _)| form.name == name);
-        let (Some((form, shown)), Ok(bytes)) = (form, hex::decode(bytes)) else {
-            say(&format!("`{name}` is no form of this build, or its bytes are not hexadecimal"));
-            continue;
-        };
-        match (form.rewrite)(&bytes) {
-            None => say(&format!("this build can't read `{name}` any more")),
-            Some(now) if now != bytes => {
-                say(&format!("this build writes `{name}` as {}", hex::encode(now)));
-            }
-            Some(_) => shown.extend(form.shown(&bytes)),
-        }
-    }
-    let (mut missing, mut names) = (String::new(), BTreeSet::new());
-    for (form, shown) in forms.iter().zip(&mut shown) {
+fn check_file(file: &Path, forms: &[Form], update: bool) -> Vec<String> {
+    let (mut problems, mut expected) = (Vec::new(), Vec::new());
+    for form in forms {
         for sample in &form.samples {
-            let paths = form.shown(sample);
-            if !paths.is_subset(shown) {
-                let _grows = writeln!(missing, "{} {}", form.name, hex::encode(sample));
-                names.insert(form.name.as_str());
-                shown.extend(paths);
+            let line = format!("{} {}\n", form.name, hex::encode(sample));
+            if (form.rewrite)(sample).as_ref() != Some(sample) {
+                problems.push(format!("does not round-trip: {}", line.trim_end()));
+            }
+            if !expected.contains(&line) {
+                expected.push(line);
             }
         }
     }
-    if !missing.is_empty() && !keep(&missing) {
-        let add = "add them with TIDEGATE_GOLDEN=add";
-        wrong.push(format!("fields or kinds of {names:?} have no golden bytes: {add}"));
+    if update {
+        let created = file.parent().map_or(Ok(()), fs::create_dir_all);
+        if let Err(error) = created.and_then(|()| fs::write(file, expected.concat())) {
+            problems.push(format!("cannot write {}: {error}", file.display()));
+        }
     }
-    wrong
+    let text = fs::read_to_string(file).unwrap_or_default();
+    let found: BTreeSet<&str> = text.split_inclusive('\n').collect();
+    let expected: BTreeSet<&str> = expected.iter().map(String::as_str).collect();
+    let differing = found.symmetric_difference(&expected);
+    let names: BTreeSet<&str> = differing.filter_map(|line| line.split(' ').next()).collect();
+    if !names.is_empty() {
+        problems.push(format!(
+            "{}: the format of {names:?} changed. If that is intended, run \
+             `TIDEGATE_GOLDEN=update cargo test --workspace --lib golden`",
+            file.display()
+        ));
+    }
+    problems
 }
 
 /// Messages that the sources of a folder define and that are none of `forms`. Those of tests don't count.

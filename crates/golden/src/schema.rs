@@ -133,20 +133,6 @@ impl Schema {
         }
         all
     }
-
-    /// The fields that a message has, and those of the messages in it, each by its way from the top.
-    pub(crate) fn paths(&self, bytes: &[u8]) -> BTreeSet<Vec<u32>> {
-        let mut all = BTreeSet::new();
-        for (number, body) in fields(bytes) {
-            all.insert(vec![number]);
-            let field = self.0.iter().find(|f| f.number == number);
-            if let Some(Field { kind: Kind::Message(inner), .. }) = field {
-                let paths = inner.paths(body).into_iter();
-                all.extend(paths.map(|path| [vec![number], path].concat()));
-            }
-        }
-        all
-    }
 }
 
 /// The kind of a field of the message at `path`; `None`: it has no such field. Two values are tried, which a repeated field keeps.

@@ -59,15 +59,6 @@ mod later {
     }
 }
 
-fn lines(form: &Form) -> String {
-    let mut lines = String::new();
-    check_text("", core::slice::from_ref(form), |missing| {
-        lines.push_str(missing);
-        true
-    });
-    lines
-}
-
 #[test]
 fn samples_have_every_field_and_every_variant() {
     let form = Form::message::<Outer>();
@@ -82,21 +73,31 @@ fn samples_have_every_field_and_every_variant() {
 }
 
 #[test]
-fn what_is_gone_or_new_is_seen() {
-    let today = Form::message::<Outer>();
-    let text = lines(&today);
-    assert_eq!(check_text(&text, &[today], |_| false), [""; 0]);
+fn a_changed_format_fails_until_the_file_is_updated() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("golden/forms.txt");
+    // The file is missing; then a field is added, a field is removed, and a form is replaced.
+    for form in [
+        Form::message::<Outer>(),
+        Form::message::<later::Outer>(),
+        Form::message::<Outer>(),
+        Form::bytes("Number", [vec![1]], |bytes| Some(bytes.to_vec())),
+    ] {
+        let forms = [form];
+        let problems = check_file(&file, &forms, false);
+        assert!(matches!(&problems[..], [line] if line.contains(forms[0].name())), "{problems:?}");
+        assert_eq!(check_file(&file, &forms, true), [""; 0]);
+        assert_eq!(check_file(&file, &forms, false), [""; 0]);
+    }
+    assert_eq!(fs::read_to_string(&file).unwrap(), "Number 01\n", "stale lines are dropped");
+}
 
-    let later = Form::message::<later::Outer>();
-    let wrong = check_text(&text, &[later], |_| false);
-    assert!(matches!(&wrong[..], [line] if line.contains("no golden bytes")), "{wrong:?}");
-    let later = lines(&Form::message::<later::Outer>());
-    let wrong = check_text(&later, &[Form::message::<Outer>()], |_| false);
-    assert!(wrong[0].contains("this build writes"), "{wrong:?}");
-
-    let other = Form::bytes("Number", [vec![1]], |b| Some(b.to_vec()));
-    let wrong = check_text(&text, &[other], |_| false);
-    assert!(wrong[0].contains("no form of this build"), "{wrong:?}");
+#[test]
+fn a_sample_that_does_not_round_trip_fails_even_in_an_update() {
+    let directory = tempfile::tempdir().unwrap();
+    let forms = [Form::bytes("Number", [vec![1]], |_| Some(vec![2]))];
+    let problems = check_file(&directory.path().join("forms.txt"), &forms, true);
+    assert_eq!(problems, ["does not round-trip: Number 01"]);
 }
 
 #[test]

@@ -23,22 +23,21 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message;
-use tidegate_policy::{AccountId, Action, Context, Request};
+use tidegate_policy::{AccountId, Context};
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 use crate::{
-    AccountState, CallerRef, Captured, Command, ENTITY_BYTES_MAX, Envelope, GroupState, Key, Need,
-    Outcome, Place, REQUEST_ID_BYTES_MAX, Reply, Resolved,
+    AccountState, CallerRef, Command, ENTITY_BYTES_MAX, Envelope, GroupState, Key, Need, Outcome,
+    Place, REQUEST_ID_BYTES_MAX, Reply, Resolved,
     command::{ReplyBox, caller_kind},
     needs::{needs, organization},
-    permissions::permissions,
     record,
     region::Subject,
     rejection::{Rejection, RejectionKind},
     resource::{Body, Change},
     state::{AccountState as Account, Applied},
     validate::check_reserved_tags,
-    version::{CREATED_BY, FOUND_ENTITIES, MEASURED_COMPARISONS, SEALING_KEYS},
+    version::{TEST_VERSION, TEST_VERSION_PREFIX},
 };
 
 /// What a command becomes: writes and deletions of keys, and the answer.
@@ -66,8 +65,6 @@ pub(crate) struct Step<'a> {
     pub(crate) author: String,
     /// By whom what is made comes to be: principals and access keys.
     pub(crate) makers: Vec<String>,
-    /// By which version the group is applied.
-    pub(crate) version: u32,
     /// Whether the cluster itself brought the command. Its trust policies may name somebody who is made later.
     pub(crate) is_planting: bool,
     pub(crate) changes: Changes,
@@ -179,7 +176,6 @@ fn check_caller(
     envelope: &Envelope,
     command: &Command,
     time: u64,
-    version: u32,
 ) -> Result<(), Rejection> {
     let Some(caller) = &envelope.caller else {
         return Err(Rejection::new(RejectionKind::AccessDenied, "The request names no caller."));
@@ -214,26 +210,12 @@ fn check_caller(
     }
     // Each need adds its own keys to them: shared, they are not copied for it.
     let circumstances = if resolved.asks_for_circumstances() {
-        Context::default().over(Arc::new(Captured::context(envelope, version)?))
+        Context::default().over(Arc::new(envelope.context()?))
     } else {
         Context::default()
     };
-    let circumstances = judged_at(version, circumstances);
-    if version >= FOUND_ENTITIES {
-        check_needs(&needs(command, account), &resolved, &circumstances)?;
-        check_reserved_tags(command)
-    } else {
-        check_permissions(command, account, &resolved, &circumstances)
-    }
-}
-
-fn for_the_cluster() -> Rejection {
-    Rejection::new(RejectionKind::AccessDenied, "Only the cluster itself may do this.")
-}
-
-/// The context of a call that is judged by the rules of this apply version.
-fn judged_at(version: u32, context: Context) -> Context {
-    if version >= MEASURED_COMPARISONS { context } else { context.judged_as_before() }
+    check_needs(&needs(command, account), &resolved, &circumstances)?;
+    check_reserved_tags(command)
 }
 
 fn check_needs(
@@ -242,7 +224,8 @@ fn check_needs(
     circumstances: &Context,
 ) -> Result<(), Rejection> {
     if needs.is_empty() {
-        return Err(for_the_cluster());
+        let message = "Only the cluster itself may do this.";
+        return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
     let organization = organization(circumstances);
     for need in needs {
@@ -253,29 +236,6 @@ fn check_needs(
             });
         if let Some(refused) = refused {
             return Err(refused.unwrap_or_else(|e| Rejection::invalid(e.to_string())));
-        }
-    }
-    Ok(())
-}
-
-/// The check of entries before [`FOUND_ENTITIES`].
-fn check_permissions(
-    command: &Command,
-    account: &AccountState,
-    resolved: &Resolved,
-    context: &Context,
-) -> Result<(), Rejection> {
-    let needed = permissions(command, account);
-    if needed.is_empty() {
-        return Err(for_the_cluster());
-    }
-    for (action, resource) in needed {
-        let action = Action::parse(&action).map_err(|e| Rejection::invalid(e.to_string()))?;
-        let context = account.with_tags_of(&resource, context);
-        let request = Request::new(&resolved.principal, &action, &resource, &context);
-        let decision = resolved.authorize(&request);
-        if let Some(sentence) = decision.denied_sentence(&request) {
-            return Err(Rejection::new(RejectionKind::AccessDenied, sentence));
         }
     }
     Ok(())
@@ -337,11 +297,6 @@ impl GroupState {
         if let Command::Batch(batch) = command {
             return self.run_batch(index, time, envelope, batch);
         }
-        if matches!(command, Command::Reseal(_)) && self.version() < SEALING_KEYS {
-            return Err(Rejection::invalid(
-                "Not every voter knows yet how secrets are sealed anew.",
-            ));
-        }
         let number = envelope.account;
         let id = AccountId::from_u64(number).map_err(|e| Rejection::invalid(e.to_string()))?;
         if let Command::InitAccount(c) = command {
@@ -358,19 +313,18 @@ impl GroupState {
         let erased = matches!(command, Command::EraseAccount(_));
         let found = if erased { self.accounts.get(&number) } else { self.account(id) };
         let account = found.ok_or_else(|| account_missing(number))?;
-        let caller = envelope.caller.as_ref().filter(|_| self.version() >= FOUND_ENTITIES);
+        let caller = envelope.caller.as_ref();
         if caller.is_some_and(|c| c.account == number && account.is_predecessors(c)) {
             let message = "The session is older than the account.";
             return Err(Rejection::new(RejectionKind::InvalidClientTokenId, message));
         }
-        check_caller(account, envelope, command, time, self.version())?;
+        check_caller(account, envelope, command, time)?;
         let mut step = Step {
             account,
             number,
             time,
             author: self.author(envelope),
-            makers: self.makers(account, envelope, time),
-            version: self.version(),
+            makers: Self::makers(account, envelope, time),
             is_planting: envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM),
             changes: Changes::default(),
         };
@@ -382,20 +336,24 @@ impl GroupState {
         Ok((records(origin(self.group), index, place, step.changes.writes), reply))
     }
 
-    /// Who asks, where this group's version writes that down.
+    /// Returns the creator to record for a new user.
     fn author(&self, envelope: &Envelope) -> String {
-        let caller = envelope.caller.as_ref().filter(|_| self.version() >= CREATED_BY);
-        match caller {
+        let author = match &envelope.caller {
             None => String::new(),
             Some(caller) if caller.id.is_empty() => format!("{:012}", caller.account),
             Some(caller) if caller.session.is_empty() => caller.id.clone(),
             Some(caller) => format!("{}:{}", caller.id, caller.session),
+        };
+        if self.version() >= TEST_VERSION {
+            format!("{TEST_VERSION_PREFIX}{author}")
+        } else {
+            author
         }
     }
 
-    /// By whom it comes to be what a command makes, where this group's version writes that down.
-    fn makers(&self, account: &AccountState, envelope: &Envelope, time: u64) -> Vec<String> {
-        let caller = envelope.caller.as_ref().filter(|_| self.version() >= FOUND_ENTITIES);
+    /// Returns the principals and access keys to record as the provenance of new credentials.
+    fn makers(account: &AccountState, envelope: &Envelope, time: u64) -> Vec<String> {
+        let caller = envelope.caller.as_ref();
         let resolved = caller.and_then(|c| Some((c, account.resolve(c, time).ok()?)));
         resolved.map_or_else(Vec::new, |(c, resolved)| Subject::caller(c, &resolved).descends())
     }
@@ -428,11 +386,6 @@ impl GroupState {
                 user: String::new(),
                 active: true,
                 created: time,
-                makers: if self.version() >= FOUND_ENTITIES {
-                    key.makers.clone()
-                } else {
-                    Vec::new()
-                },
                 ..key.clone()
             };
             changes.put(Key::AccessKey(number, key.id.clone()), &key);

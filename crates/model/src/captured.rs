@@ -8,7 +8,6 @@ use crate::{
     Envelope,
     command::{Circumstances, ContextEntry},
     rejection::Rejection,
-    version::SHORT_ENTRIES,
 };
 
 const SECOND: &str = "aws:epochtime";
@@ -21,15 +20,6 @@ const AGENT: &str = "aws:useragent";
 
 /// The numbers of `false` and `true` in the log; 0 stands for no value.
 const FLAGS: [&str; 3] = ["", "false", "true"];
-
-/// Condition keys that the serving node captured, as they go into an [`Envelope`].
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Captured {
-    /// [`Envelope::context`].
-    pub context: Vec<Bytes>,
-    /// [`Envelope::circumstances`].
-    pub circumstances: Bytes,
-}
 
 /// The second that both keys of the time name.
 fn second(context: &Context) -> Option<u64> {
@@ -107,30 +97,20 @@ fn read(entries: impl IntoIterator<Item = ContextEntry>) -> Context {
     context
 }
 
-impl Captured {
-    /// A context as a group of this apply version takes it.
-    pub fn new(context: &Context, version: u32) -> Self {
-        if version >= SHORT_ENTRIES {
-            let circumstances = Circumstances::of(context).encode_to_vec().into();
-            return Self { circumstances, ..Self::default() };
-        }
-        let context = context.iter().map(|of| entry(of).encode_to_vec().into()).collect();
-        Self { context, ..Self::default() }
-    }
+/// Encodes the condition keys of a request for [`Envelope::circumstances`].
+pub fn encode_context(context: &Context) -> Bytes {
+    Circumstances::of(context).encode_to_vec().into()
+}
 
-    /// The context that an envelope stands for in a group of this apply version. Before
-    /// [`SHORT_ENTRIES`] a voter of an older build sees [`Envelope::context`] alone, and so must all.
+impl Envelope {
+    /// Returns the condition keys of the request.
     ///
     /// # Errors
-    /// The context can't be read.
-    pub fn context(envelope: &Envelope, version: u32) -> Result<Context, Rejection> {
-        let unreadable = |_| Rejection::invalid("the circumstances of the call can't be read");
-        if version >= SHORT_ENTRIES && !envelope.circumstances.is_empty() {
-            let short = Circumstances::decode(envelope.circumstances.clone());
-            return short.map(Circumstances::context).map_err(unreadable);
-        }
-        let entries = envelope.context.iter().map(|bytes| ContextEntry::decode(bytes.clone()));
-        entries.collect::<Result<Vec<_>, _>>().map(read).map_err(unreadable)
+    /// [`Self::circumstances`] is malformed.
+    pub fn context(&self) -> Result<Context, Rejection> {
+        let decoded = Circumstances::decode(self.circumstances.clone());
+        let malformed = |_| Rejection::invalid("The request context is malformed.");
+        decoded.map(Circumstances::context).map_err(malformed)
     }
 }
 
@@ -139,22 +119,16 @@ mod tests {
     use super::*;
 
     fn comes_back(context: &Context) {
-        for version in [SHORT_ENTRIES - 1, SHORT_ENTRIES] {
-            let Captured { context: entries, circumstances } = Captured::new(context, version);
-            let envelope = Envelope { context: entries, circumstances, ..Envelope::default() };
-            let read = Captured::context(&envelope, version).unwrap();
-            assert_eq!(read.iter().count(), context.iter().count(), "{read:?}");
-            assert!(context.iter().all(|(key, value)| read.get(key) == Some(value)), "{read:?}");
-        }
+        let envelope = Envelope { circumstances: encode_context(context), ..Envelope::default() };
+        let read = envelope.context().unwrap();
+        assert_eq!(read.iter().count(), context.iter().count(), "{read:?}");
+        assert!(context.iter().all(|(key, value)| read.get(key) == Some(value)), "{read:?}");
     }
 
     #[test]
-    fn short_entries_say_nothing_before_their_apply_version() {
-        let context = Context::default().with("aws:SourceIp", "::1");
-        let forged = Captured::new(&context, SHORT_ENTRIES);
-        let envelope = Envelope { circumstances: forged.circumstances, ..Envelope::default() };
-        let read = Captured::context(&envelope, SHORT_ENTRIES - 1).unwrap();
-        assert_eq!(read.iter().count(), 0, "an older build does not know the field");
+    fn a_malformed_context_is_rejected() {
+        let circumstances = Bytes::from_static(&[0x22, 1, 0xff]);
+        Envelope { circumstances, ..Envelope::default() }.context().unwrap_err();
     }
 
     #[test]

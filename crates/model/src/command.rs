@@ -361,7 +361,7 @@ commands! {
         /// Its values.
         values: Vec<String> = (string, repeated, tag = "2");
     }
-    /// The condition keys of a call in few bytes, from [`crate::version::SHORT_ENTRIES`] on.
+    /// The condition keys of a call in few bytes.
     Circumstances {
         /// `aws:EpochTime`, and `aws:CurrentTime` with it; 0: others say so, or nobody.
         second: u64 = (uint64, tag = "1");
@@ -386,13 +386,11 @@ commands! {
         account: u64 = (uint64, tag = "2");
         /// Who asks.
         caller: Option<CallerRef> = (message, optional, tag = "3");
-        /// The condition keys of the call: each a [`ContextEntry`] as bytes, since few policies ask for them.
-        context: Vec<Bytes> = (bytes = "bytes", repeated, tag = "4");
         /// W3C `traceparent` of the request.
         trace: String = (string, tag = "5");
-        /// The same as [`Circumstances`], in the place of `context`.
+        /// Encoded [`Circumstances`]. They are decoded lazily, since few policies need them.
         circumstances: Bytes = (bytes = "bytes", tag = "6");
-        /// The call's event for the audit trail. No state depends on it, so older builds pass over it.
+        /// The call's event for the audit trail. No state depends on it.
         audit: Bytes = (bytes = "bytes", tag = "7");
         /// What to do.
         command: Option<Command> = (oneof = "Command", tags = "16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 31, 40, 41, 42, 43, 44, 45, 46, 60, 61, 70, 71, 72, 80, 81, 82, 83, 84, 90, 100, 101, 102, 103, 104, 120, 121, 122, 123, 124, 130, 131, 140, 141, 150, 180, 181, 182, 183, 200, 210, 211");

@@ -447,7 +447,7 @@ impl DirectoryState {
             let settled = Placement {
                 leaving: Vec::new(),
                 settled: c.change,
-                former: self.retired(&placement.former, placement.leaving.iter().copied(), time),
+                former: Self::retired(&placement.former, placement.leaving.iter().copied(), time),
                 ..(**placement).clone()
             };
             changes.put(Key::Placement(c.group), &settled);

@@ -190,12 +190,9 @@ impl AccountState {
     pub fn mfa_device(&self, serial: &str) -> Option<(&Resource, &MfaDevice)> {
         let hardware = hardware_name(serial);
         let name = hardware.as_deref().or_else(|| Some(serial.split_once(":mfa/")?.1))?;
-        // Devices that older builds made have their path beside their name.
-        let names = [name, name.rsplit('/').next().unwrap_or(name)];
-        let known = names.iter().filter_map(|name| self.resource(ResourceKind::MfaDevice, name));
-        let mut known = known.map(|resource| &resource.value);
-        let resource = known.find(|resource| self.mfa_serial(resource) == serial)?;
-        Some((resource, of_resource(resource)?))
+        let resource = &self.resource(ResourceKind::MfaDevice, name)?.value;
+        let device = of_resource(resource).filter(|_| self.mfa_serial(resource) == serial)?;
+        Some((resource, device))
     }
 
     /// All devices, ordered by name.

@@ -1,7 +1,7 @@
-//! The stored values of entities, version 1.
+//! The stored values of entities.
 //!
-//! prost messages whose fields are only ever added: what an older build does not know it carries along by key. A change that breaks this
-//! becomes a module of its own with a function from the version before.
+//! These are prost messages. A build preserves the fields that it does not know: see
+//! [`crate::version`].
 
 use prost::Message;
 
@@ -37,7 +37,7 @@ pub struct Account {
     /// Log index of the directory up to which reservations of aliases are behind the account: one that it has, had, or never took.
     #[prost(uint64, tag = "160")]
     pub aliases_upto: u64,
-    /// Quotas that the operator has raised, from apply version 5 on.
+    /// Quotas that the operator has raised.
     #[prost(message, repeated, tag = "200")]
     pub quotas: Vec<RaisedQuota>,
 }
@@ -74,8 +74,7 @@ pub struct User {
     /// Its tags.
     #[prost(message, repeated, tag = "6")]
     pub tags: Vec<Tag>,
-    /// Who made it: a unique id, of a session with its name behind a colon, or the account's number for its root user. Empty: it was made
-    /// before apply version 2.
+    /// Who made it: a unique id, of a session with its name behind a colon, or the account's number for its root user.
     #[prost(string, tag = "180")]
     pub created_by: String,
 }
@@ -138,8 +137,8 @@ pub struct Role {
     /// Its tags.
     #[prost(message, repeated, tag = "9")]
     pub tags: Vec<Tag>,
-    /// Whom the trust policy means by the names of users, roles and sessions in it. A name that is not here stands for whoever has it: the
-    /// policy was written before apply version 4.
+    /// Whom the trust policy means by the names of users, roles and sessions in it. A name that is not here stands for whoever has it: a
+    /// seed file named a principal that did not exist yet.
     #[prost(message, repeated, tag = "190")]
     pub trusted: Vec<TrustedPrincipal>,
 }
@@ -227,7 +226,7 @@ pub struct AccessKey {
     /// When it was created, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "5")]
     pub created: u64,
-    /// By whom it came to be, as sessions name their lineage: principals and access keys. Empty: it was made before apply version 4.
+    /// By whom it came to be, as sessions name their lineage: principals and access keys.
     #[prost(string, repeated, tag = "190")]
     pub makers: Vec<String>,
 }

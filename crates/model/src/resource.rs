@@ -300,8 +300,7 @@ messages! {
         role: String = (string, tag = "2");
         /// SHA-256 of its secret, which is 256 random bits: no slower hash is needed.
         secret_hash: Vec<u8> = (bytes = "vec", tag = "3");
-        /// The unique id of its instance profile or role: what is made anew under the same name is another. Empty in what was registered
-        /// before [`crate::version::FOUND_ENTITIES`], and in a command.
+        /// The unique id of its instance profile or role: what is made anew under the same name is another. Empty in a command.
         entity: String = (string, tag = "190");
     }
     /// See [`ResourceKind::AuditSink`].

@@ -1,17 +1,11 @@
 //! Roles that belong to services: their names, paths, trust and permissions are AWS's, and nobody else changes them.
 
-use crate::{
-    rejection::{Rejection, RejectionKind},
-    version::{APPLY_VERSION, MORE_SERVICES},
-};
+use crate::rejection::{Rejection, RejectionKind};
 
 /// Where such roles are: no other role may be there, since what is there is bound by no policy of an organization.
 pub const PATH: &str = "/aws-service-role/";
 /// The services, one a line: principal, role, managed policies joined by commas, and `suffix` where a role may have one.
 const SERVICES: &str = include_str!("service_linked/services.txt");
-/// The services of [`MORE_SERVICES`]. A new service needs a new apply version: older voters refuse
-/// to make its role.
-const SERVICES_5: &str = include_str!("service_linked/services-5.txt");
 
 /// A role that a service may have in an account.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -33,7 +27,7 @@ struct Row {
     takes_suffix: bool,
 }
 
-fn rows(version: u32) -> impl Iterator<Item = Row> {
+fn rows() -> impl Iterator<Item = Row> {
     let row = |line: &'static str| {
         let mut words = line.split_ascii_whitespace();
         let row = Row {
@@ -44,8 +38,7 @@ fn rows(version: u32) -> impl Iterator<Item = Row> {
         };
         Some(row)
     };
-    let more = if version >= MORE_SERVICES { SERVICES_5 } else { "" };
-    SERVICES.lines().chain(more.lines()).filter(|line| !line.starts_with('#')).filter_map(row)
+    SERVICES.lines().filter(|line| !line.starts_with('#')).filter_map(row)
 }
 
 fn invalid(message: String) -> Rejection {
@@ -57,16 +50,7 @@ fn invalid(message: String) -> Rejection {
 /// # Errors
 /// `InvalidInput` where the service is not known, or its role takes no suffix.
 pub fn role(service: &str, suffix: &str) -> Result<ServiceLinkedRole, Rejection> {
-    role_at(APPLY_VERSION, service, suffix)
-}
-
-/// The role of a service, as a group of this apply version knows it.
-pub(crate) fn role_at(
-    version: u32,
-    service: &str,
-    suffix: &str,
-) -> Result<ServiceLinkedRole, Rejection> {
-    let row = rows(version).find(|row| row.service == service);
+    let row = rows().find(|row| row.service == service);
     let row =
         row.ok_or_else(|| invalid(format!("The AWS service name {service} is not valid.")))?;
     if !suffix.is_empty() && !row.takes_suffix {
@@ -98,7 +82,7 @@ mod tests {
 
     #[test]
     fn every_service_has_one_role_with_policies_that_aws_publishes() {
-        let all: Vec<Row> = rows(APPLY_VERSION).collect();
+        let all: Vec<Row> = rows().collect();
         assert!(all.len() > 50, "{}", all.len());
         let (mut services, mut names) = (BTreeSet::new(), BTreeSet::new());
         for row in &all {
@@ -109,13 +93,6 @@ mod tests {
                 assert!(aws_managed::find(&arn).is_some(), "{arn}");
             }
         }
-    }
-
-    #[test]
-    fn a_service_is_unknown_before_its_apply_version() {
-        role_at(MORE_SERVICES, "lex.amazonaws.com", "").unwrap();
-        role_at(MORE_SERVICES - 1, "lex.amazonaws.com", "").unwrap_err();
-        assert_eq!(rows(MORE_SERVICES - 1).count(), 76, "older versions never change");
     }
 
     #[test]

@@ -277,19 +277,6 @@ impl AccountState {
         self.memberships.iter().filter(move |(_, g)| **g == *group).map(|(u, _)| u)
     }
 
-    /// The policies of the account that may decide otherwise than they did before apply version 5, each by its ARN or by account,
-    /// entity and name.
-    pub fn policies_compared_anew(&self) -> impl Iterator<Item = String> {
-        let managed = self.policies.values().filter_map(|policy| policy.compiled.as_ref());
-        let inline = self.inline.values().filter_map(|inline| inline.compiled.as_ref());
-        let trusts = self.trusts.values().filter_map(|trust| trust.compiled.as_ref());
-        let all = managed.chain(inline).chain(trusts).filter(|policy| policy.is_compared_anew());
-        all.map(|policy| match policy.source() {
-            PolicySource::Managed(arn) => arn.to_string(),
-            source => format!("{} {source}", self.id),
-        })
-    }
-
     /// `arn:aws:iam::…:user/path/name` and the like.
     pub fn arn(&self, kind: EntityKind, path: &str, name: &str) -> String {
         format!("arn:{}:iam::{}:{}{path}{name}", self.partition(), self.id, kind.word())

@@ -9,7 +9,6 @@ use crate::{
     record::Tag,
     rejection::{Rejection, RejectionKind},
     resource::{Change, ChangeResource},
-    version::WIDE_POLICIES,
 };
 
 fn is_name_char(c: char) -> bool {
@@ -155,8 +154,8 @@ fn malformed(error: &PolicyError) -> Rejection {
     Rejection::new(RejectionKind::MalformedPolicyDocument, error.to_string())
 }
 
-/// Refuses a command with a policy that AWS refuses. The serving node asks; `apply` does not, since
-/// what older builds took stays good.
+/// Refuses a command with a policy that AWS refuses. The serving node asks; `apply` does not, so
+/// that these checks can change without a new apply version.
 pub fn check_documents(command: &Command) -> Result<(), Rejection> {
     let (text, kind) = match command {
         Command::CreatePolicy(c) => (c.document.as_str(), None),
@@ -179,24 +178,17 @@ pub fn check_documents(command: &Command) -> Result<(), Rejection> {
         .map_err(|e| malformed(&e))
 }
 
-/// A policy document of at most `max` counted characters, as a group of this apply version reads
-/// it.
+/// A policy document of at most `max` counted characters.
 pub(crate) fn document(
     text: &str,
     kind: PolicyKind,
     max: usize,
-    version: u32,
     too_long: impl FnOnce() -> Rejection,
 ) -> Result<PolicyDocument, Rejection> {
     if text.len() > DOCUMENT_BYTES_MAX {
         return Err(too_long());
     }
-    let document = if version >= WIDE_POLICIES {
-        PolicyDocument::parse(text, kind)
-    } else {
-        PolicyDocument::parse_narrow(text, kind)
-    };
-    let document = document.map_err(|e| malformed(&e))?;
+    let document = PolicyDocument::parse(text, kind).map_err(|e| malformed(&e))?;
     if document.counted_size() > max { Err(too_long()) } else { Ok(document) }
 }
 

@@ -109,10 +109,8 @@ impl Admissions {
             admissions.lacks.store(row.new || row.copied, Ordering::Release);
             *admissions.row.write() = row;
         } else {
-            // Earlier builds wrote no such row: their stores have a directory, or a log.
-            let all = core::ops::Bound::Unbounded;
-            let log = store.engine().scan(Tree::Log, all, all, 1)?;
-            let new = view.directory.cluster().is_none() && log.is_empty();
+            // A store that was restored from a backup has no such row, but it has a directory.
+            let new = view.directory.cluster().is_none();
             admissions.write(Admission { new, ..Admission::default() }).await?;
         }
         Ok(admissions)

@@ -100,7 +100,7 @@ impl Trail {
         key: Arc<NodeKey>,
     ) -> Result<Self, StartError> {
         let settings = &config.audit;
-        let own = settings.folder.as_ref().map(|folder| folder.join(format!("n{}", config.node)));
+        let own = settings.directory_of(config.node);
         let place = own.as_ref().unwrap_or(&config.data);
         let unusable = |why: String| StartError::Trail { path: place.join(FILE), why };
         let folder = platform.engine().is_none().then(|| place.clone());

@@ -29,8 +29,10 @@ use crate::{core::Core, machine::read_chunks};
 
 pub use restore::{RestoreError, restore};
 
-/// The first bytes of each part.
-const MAGIC: &[u8] = b"tidegate backup 1\n";
+/// The first line of each part. It ends with the format number; only unreleased builds wrote 1.
+const MAGIC: &[u8] = b"tidegate backup 2\n";
+/// The start of that line in every format.
+const MAGIC_PREFIX: &[u8] = b"tidegate backup ";
 /// Bytes of a part's id.
 const ID_BYTES: usize = 16;
 /// Bytes of a frame. The largest chunk of a state is one record with a few small ones.
@@ -205,6 +207,15 @@ pub enum BackupError {
     /// Something else.
     #[error("this is no backup of Tidegate")]
     Foreign,
+    /// The format of builds from before the first release.
+    #[error(
+        "the backup was written by an unreleased build whose format is no longer supported: \
+         restore it with that build, or create a new cluster"
+    )]
+    ObsoleteFormat,
+    /// A format that this build does not know yet.
+    #[error("the backup was written in a newer format: use a newer build")]
+    NewerFormat,
     /// The end is missing.
     #[error("the backup is not whole: it was cut off")]
     Cut,
@@ -278,6 +289,13 @@ impl Backup {
         loop {
             match fill(&mut from, &mut magic) {
                 Ok(true) if magic == MAGIC => {}
+                Ok(true) if magic.starts_with(MAGIC_PREFIX) => {
+                    return Err(if magic.ends_with(b" 1\n") {
+                        BackupError::ObsoleteFormat
+                    } else {
+                        BackupError::NewerFormat
+                    });
+                }
                 Ok(false) if backup.is_some() => break,
                 Err(BackupError::Cut) if backup.is_some() => return Err(BackupError::Cut),
                 Ok(_) | Err(BackupError::Cut) => return Err(BackupError::Foreign),

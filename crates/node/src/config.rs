@@ -7,6 +7,7 @@ use std::{path::PathBuf, time::Duration};
 
 use serde::{Deserialize, Serialize};
 use tidegate_model::ids::{access_key_id, account_of_key};
+use tidegate_model::version::{APPLY_VERSION, TEST_VERSION};
 use tidegate_policy::AccountId;
 use tidegate_replica::RegionName;
 use tidegate_store::{SledOptions, SyncMode};
@@ -210,14 +211,10 @@ pub struct Raft {
     pub election_max_ms: u64,
     /// Log entries after which a snapshot is taken and the log before it purged.
     pub snapshot_every: u64,
-    /// The greatest apply version that this node announces and applies, at most what its build knows: with a lesser one it acts as an older
-    /// build does.
-    #[serde(default = "apply_version")]
+    /// The highest apply version that this node announces and applies. The default is the highest
+    /// of its build, and a lower value holds back a raise. In development mode, the next higher
+    /// value enables the test-only version.
     pub apply_version_max: u32,
-}
-
-fn apply_version() -> u32 {
-    tidegate_model::version::APPLY_VERSION
 }
 
 impl Default for Raft {
@@ -228,7 +225,7 @@ impl Default for Raft {
             election_min_ms: 1_000,
             election_max_ms: 2_000,
             snapshot_every: 20_000,
-            apply_version_max: apply_version(),
+            apply_version_max: APPLY_VERSION,
         }
     }
 }
@@ -464,8 +461,13 @@ impl NodeConfig {
     /// Checks what the types can't say.
     pub fn check(&self) -> Result<(), ConfigError> {
         let refuse = |key, why: &str| Err(ConfigError::Value { key, why: why.to_owned() });
-        if !(1..=apply_version()).contains(&self.raft.apply_version_max) {
-            return refuse("raft.apply_version_max", "this build knows other apply versions");
+        let version = self.raft.apply_version_max;
+        if !(1..=TEST_VERSION).contains(&version) {
+            let why = format!(
+                "this build does not support apply version {version}: remove the setting to use \
+                 version {APPLY_VERSION}"
+            );
+            return refuse("raft.apply_version_max", &why);
         }
         if self.node == 0 {
             return refuse("node", "nodes are numbered from 1");

@@ -45,15 +45,28 @@ pub(crate) struct Dialer {
 /// Stands before the id of the caller's cluster in the user agent of calls between nodes.
 const AGENT: &str = "tidegate-cluster/";
 
-/// Stands before the check value of the caller's cluster key.
+/// Precedes [`PROTOCOL`] and the check value of the caller's cluster key.
 const KEY: &str = "key/";
+/// The version of the peer protocol. It is part of the key check because all builds compare that,
+/// so builds with different protocols reject each other in both directions.
+const PROTOCOL: &str = "v2-";
 /// A node that knows its cluster refuses a caller with another cluster key by this sentence.
 pub(crate) const OTHER_KEY: &str = "the cluster has another cluster key";
 
-/// Refuses a caller with another cluster key. Older builds name none.
-pub(crate) fn check_key(core: &Core, metadata: &MetadataMap) -> Result<(), Status> {
+/// Returns the key check in a request, or an error if the caller speaks another protocol version.
+fn key_check_of(metadata: &MetadataMap) -> Result<Option<&str>, Status> {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    let theirs = agent.and_then(|agent| agent.split(' ').find_map(|word| word.strip_prefix(KEY)));
+    let word = agent.and_then(|agent| agent.split(' ').find_map(|word| word.strip_prefix(KEY)));
+    let incompatible = || {
+        Status::failed_precondition("incompatible peer protocol: run the same build on both nodes")
+    };
+    word.map(|word| word.strip_prefix(PROTOCOL).ok_or_else(incompatible)).transpose()
+}
+
+/// Rejects a caller that names another protocol version or cluster key. This detects
+/// misconfiguration; peers are authenticated by their certificates.
+pub(crate) fn check_key(core: &Core, metadata: &MetadataMap) -> Result<(), Status> {
+    let theirs = key_check_of(metadata)?;
     if theirs.is_none_or(|theirs| theirs == hex::encode(core.cluster_key.check_value())) {
         return Ok(());
     }
@@ -135,7 +148,7 @@ impl Dialer {
         });
         let id = Core::cluster_id(&self.views.load());
         let endpoint = Endpoint::from_static("http://peer")
-            .user_agent(format!("{AGENT}{id} {KEY}{}", hex::encode(self.key_check)))?;
+            .user_agent(format!("{AGENT}{id} {KEY}{PROTOCOL}{}", hex::encode(self.key_check)))?;
         let endpoint = endpoint
             .connect_timeout(CONNECT_MAX)
             .http2_keep_alive_interval(KEEP_ALIVE)
@@ -357,4 +370,22 @@ pub(crate) fn incoming(
         }
     });
     async_stream::stream! { while let Some(connection) = rx.recv().await { yield connection; } }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_peer_with_another_protocol_version_is_rejected() {
+        let check = |key: &str| {
+            let mut metadata = MetadataMap::new();
+            metadata.insert("user-agent", format!("{AGENT}id {key} tonic/0").parse().unwrap());
+            let found = key_check_of(&metadata).map_err(|status| status.code());
+            found.map(|found| found.map(str::to_owned))
+        };
+        assert_eq!(check(&format!("{KEY}{PROTOCOL}00ff")), Ok(Some("00ff".to_owned())));
+        assert_eq!(check("key/00ff"), Err(tonic::Code::FailedPrecondition));
+        assert_eq!(check("key/v99-00ff"), Err(tonic::Code::FailedPrecondition));
+    }
 }

@@ -4,10 +4,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use tidegate_model::{
-    CallerRef, Command, Envelope, command::caller_kind, membership::SetIssuing,
-    version::VOTERS_SPEAK,
-};
+use tidegate_model::{CallerRef, Command, Envelope, command::caller_kind, membership::SetIssuing};
 use tidegate_replica::GroupId;
 use tidegate_service::View;
 
@@ -15,9 +12,6 @@ use crate::{config::NodeConfig, core::Core};
 
 /// One try may take this long.
 const PATIENCE: Duration = Duration::from_secs(5);
-/// Voters of older builds would take the command for a plain `set-issuing`.
-pub(crate) const TOO_OLD: &str =
-    "this needs apply version 5: upgrade all voters of the directory first";
 
 fn command(node: u64) -> Envelope {
     Envelope {
@@ -36,9 +30,6 @@ pub(crate) fn check(config: &NodeConfig, view: &View) -> Result<(), String> {
     let Some(node) = config.distrust else { return Ok(()) };
     if node == config.node || !view.directory.votes(config.node, GroupId::DIRECTORY) {
         return Err("give it to a voter of the directory, and name another node".to_owned());
-    }
-    if view.directory.version() < VOTERS_SPEAK {
-        return Err(TOO_OLD.to_owned());
     }
     let tried = view.directory.clone().apply(0, 0, &command(node));
     tried.outcome.into_result().map(drop).map_err(|refusal| refusal.message)

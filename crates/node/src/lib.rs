@@ -61,5 +61,6 @@ mod warden;
 
 pub use node::{Node, StartError};
 pub use planting::{Planted, PlantedKey};
+pub use tidegate_store::{StoreError, check_data_directory, init_data_directory};
 pub use tls::{TlsError, node_name};
 pub use vouching::proof::sign_frame;

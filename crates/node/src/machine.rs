@@ -403,7 +403,7 @@ impl Machine for GroupMachine {
         let origin = self.origin;
         let (mut responses, mut frames) = (Vec::with_capacity(entries.len()), Vec::new());
         let (mut records, mut local) = (Vec::new(), Vec::new());
-        let mut events = Applying::of(self.group, inner.state.version());
+        let mut events = Applying::of(self.group);
         for Committed { at, payload } in entries {
             let envelope = payload.as_ref().map(Envelope::from_bytes).transpose();
             // An envelope that can't be read changes nothing, and is refused in the same way at every voter.

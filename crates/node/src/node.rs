@@ -17,7 +17,7 @@ use tidegate_consensus::Group;
 use tidegate_model::region::check_writer;
 use tidegate_policy::catalogue;
 use tidegate_replica::{Clock, GroupId, NodeId, RegionName, Replica, ReplicaConfig};
-use tidegate_service::{ServiceError, Token};
+use tidegate_service::{ServiceError, Token, View};
 use tidegate_store::{Committer, NodeStore, StoreError};
 use tokio::{sync::watch, task::JoinHandle};
 
@@ -424,12 +424,19 @@ impl Node {
         }
     }
 
-    /// Returns once every group is applied by the newest rules that this node knows: soon after a new
-    /// cluster began, and in an older one once all voters know them.
-    pub async fn upgraded(&self) {
+    /// Waits until this node has heard from every Raft group and knows the signing keys of `nodes`.
+    /// In a new cluster that happens shortly after [`Node::ready`].
+    pub async fn bootstrapped(&self, nodes: &[u64]) {
+        let is_done = |view: &View| {
+            let has_started = |group| {
+                let mut positions = view.positions.iter();
+                positions.any(|(origin, _)| origin.group() == Some(GroupId(group)))
+            };
+            view.directory.placements().all(|placement| has_started(placement.group))
+                && nodes.iter().all(|node| view.directory.signing_keys_of(*node).next().is_some())
+        };
         let mut changes = self.core.views.changes();
-        let newest = self.core.config.raft.apply_version_max;
-        while !upgrade::is_at(&self.core.views.load(), newest) && changes.changed().await.is_ok() {}
+        while !is_done(&self.core.views.load()) && changes.changed().await.is_ok() {}
     }
 
     /// Returns once the node was evicted, has handed over what it alone had, and its store is to be emptied: it must be shut down, and

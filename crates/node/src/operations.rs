@@ -10,11 +10,8 @@ use std::sync::Arc;
 
 use tidegate_authn::{Mac, payload_hash};
 use tidegate_model::{
-    AccountState, Captured, Command, Envelope, REQUEST_ID_BYTES_MAX, check_command,
-    check_documents, check_reserved_tags, check_texts,
-    command::ReplyBox,
-    needs::needs,
-    version::{FOUND_ENTITIES, SIGN_IN},
+    AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, check_command, check_documents,
+    check_reserved_tags, check_texts, command::ReplyBox, needs::needs,
 };
 use tidegate_policy::{AccountId, PrincipalKind};
 use tidegate_replica::{Clock, GroupId};
@@ -32,7 +29,7 @@ pub(crate) use self::{
     one_time::{CodeError, use_code},
     subject::Subject,
 };
-use crate::{audit, carrying, core::Core, telemetry::trace, upgrade};
+use crate::{audit, carrying, core::Core, telemetry::trace};
 
 /// Items of a page that is asked for without a size.
 const PAGE_DEFAULT: u32 = 100;
@@ -77,11 +74,8 @@ pub(crate) fn remembered_as(caller: &Caller, request_id: &str) -> String {
     payload_hash(format!("request v1\0{principal}\0{request_id}").as_bytes())
 }
 
-/// By whom the root user's key of a new account comes to be, once the directory writes that down.
-pub(crate) fn makers(core: &Core, caller: &Caller, account: u64) -> Vec<String> {
-    if upgrade::version_of(&core.views.load(), GroupId::DIRECTORY) < FOUND_ENTITIES {
-        return Vec::new();
-    }
+/// Returns the provenance to record for the root user's key of a new account.
+pub(crate) fn makers(caller: &Caller, account: u64) -> Vec<String> {
     makers_across(&caller.reference, &caller.resolved, account)
 }
 
@@ -175,27 +169,13 @@ fn authorized(
     caller: &Caller,
     command: &Command,
 ) -> Result<(May, Caller), ServiceError> {
-    let mut caller = still(core, view, caller)?;
+    let caller = still(core, view, caller)?;
     let state = Arc::clone(&caller.state);
     check_command(&state, &caller.reference, &caller.resolved, command)?;
-    // Voters of older builds can't read the command, and would say only that it is empty.
-    if matches!(command, Command::ChangeSignIn(_))
-        && upgrade::version_of(view, caller.group) < SIGN_IN
-    {
-        return Err(invalid("Upgrade all voters to let people sign in."));
-    }
-    let needs = needs(command, &state);
-    check_needs(&caller, &needs)?;
+    check_needs(&caller, &needs(command, &state))?;
     check_reserved_tags(command)?;
     check_texts(command)?;
     check_documents(command)?;
-    // Voters of older builds ask their own rule, which finds the operation's keys among the circumstances.
-    if upgrade::version_of(view, caller.group) < FOUND_ENTITIES {
-        caller.reference.issued_ahead = 0;
-        for (key, value) in needs.iter().flat_map(tidegate_model::Need::keys) {
-            caller.context.insert(key, value.clone());
-        }
-    }
     Ok((May(()), caller))
 }
 
@@ -218,13 +198,10 @@ pub(crate) async fn mutate(
         let message = format!("The request id is longer than {REQUEST_ID_BYTES_MAX} bytes.");
         return Err(invalid(message));
     }
-    let Captured { context, circumstances } =
-        logged(&caller, upgrade::version_of(&view, caller.group));
     let envelope = Envelope {
         request_id: remembered_as(&caller, &request_id),
         account: caller.account.as_u64(),
-        context,
-        circumstances,
+        circumstances: logged(&caller),
         caller: Some(caller.reference),
         trace: trace::traceparent(&span).unwrap_or_default(),
         command: Some(command),

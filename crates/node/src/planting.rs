@@ -8,13 +8,12 @@ use tidegate_model::{
     },
     record::AccountPlacement,
     sign_in::{ChangeSignIn, SignInChange},
-    version::SIGN_IN,
 };
 use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, GroupId};
 use tidegate_service::{Reason, ServiceError};
 
-use crate::{core::Core, founding::system, sign_in::passwords, upgrade};
+use crate::{core::Core, founding::system, sign_in::passwords};
 
 /// Commands of one log entry: with documents of the largest size they stay below what an entry may hold.
 const COMMANDS_MAX: usize = 32;
@@ -156,7 +155,7 @@ pub(crate) async fn root_password(core: &Core, password: &str) -> Result<(), Ser
         .and_then(|cluster| AccountId::from_u64(cluster.operator).ok());
     let Some(operator) = operator else { return Ok(()) };
     let (state, group) = (view.account(operator)?, view.group_of(operator)?);
-    if state.password("").is_some() || upgrade::version_of(&view, group) < SIGN_IN {
+    if state.password("").is_some() {
         return Ok(());
     }
     let change =

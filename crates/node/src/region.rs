@@ -69,7 +69,7 @@ fn draw(platform: &dyn Platform, latest: u32) -> u32 {
     let floor = latest.max(seconds.unwrap_or_default());
     let mut bytes = [0; 4];
     platform.entropy(&mut bytes);
-    // Older builds drew from all numbers, so little room may be left.
+    // The step shrinks near the end of the range, to leave room for later incarnations.
     let room = ((u32::MAX - floor) / 64).clamp(1, 1 << 20);
     floor.saturating_add(1 + u32::from_le_bytes(bytes) % room)
 }

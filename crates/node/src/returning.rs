@@ -72,7 +72,7 @@ pub(crate) async fn run(core: Arc<Core>, store: NodeStore) {
 }
 
 fn request(core: &Core) -> ComeBackRequest {
-    ComeBackRequest { node: core.me.0, learns: true, ..ComeBackRequest::default() }
+    ComeBackRequest { node: core.me.0, ..ComeBackRequest::default() }
 }
 
 async fn ask(
@@ -249,9 +249,7 @@ pub(crate) async fn answer(
     };
     if standing == NodeStanding::Evicted {
         take(core, NodeId(request.node), request.frames).await?;
-        // Who speaks since a recovery of the directory, a node could not verify that learns it only from whom it knows: an older build.
-        let first = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
-        if request.readmit && (request.learns || core.origin(GroupId::DIRECTORY) == first) {
+        if request.readmit {
             readmit(core, request.node).await.map_err(|e| unavailable(&e))?;
             standing = NodeStanding::Member;
         }

@@ -15,12 +15,11 @@ use tidegate_model::{
     AccountState, CallerRef, Command, Envelope, GroupState,
     command::caller_kind,
     secrets::{Reseal, Resealed, SealedSecret},
-    version::SEALING_KEYS,
 };
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, View};
 
-use crate::{core::Core, upgrade::version_of};
+use crate::core::Core;
 
 /// How often a leader looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
@@ -61,7 +60,8 @@ fn served(state: &GroupState) -> impl Iterator<Item = &Arc<AccountState>> {
     state.accounts().filter(|account| state.account(account.id()).is_some())
 }
 
-/// How many secrets stand under which key; `None`: under one that is not named, be it the cluster's or a sealing key of a build of before.
+/// Counts the secrets by sealing key. `None` counts those that name no key: they were sealed while
+/// the voters had none in common.
 pub(crate) fn uses(view: &View) -> BTreeMap<Option<u32>, u64> {
     let mut uses = BTreeMap::new();
     for account in view.groups.values().flat_map(served) {
@@ -115,7 +115,7 @@ pub(crate) async fn run(core: Arc<Core>) {
         for (number, state) in &view.groups {
             let group = GroupId(*number);
             let leads = core.group(group).is_some_and(|handle| handle.is_leading());
-            if !leads || version_of(&view, group) < SEALING_KEYS {
+            if !leads {
                 passes.remove(&group);
                 continue;
             }

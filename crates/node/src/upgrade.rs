@@ -3,10 +3,10 @@
 use std::{sync::Arc, time::Duration};
 
 use tidegate_model::{
-    CallerRef, Command, Envelope,
+    CallerRef, Command, DirectoryState, Envelope,
     command::{AnnounceNode, RaiseVersion, caller_kind},
-    record::Node,
-    version::SEALING_KEYS,
+    record::{Node, Placement},
+    version::APPLY_VERSION,
 };
 use tidegate_replica::GroupId;
 use tidegate_service::{ServiceError, View};
@@ -15,7 +15,7 @@ use crate::core::Core;
 
 /// How often a node looks.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// The same while a group is applied by an older version: a new cluster begins with the first.
+/// The poll interval until the directory lists this node, so that it announces itself promptly.
 const LOOK_OFTEN: Duration = Duration::from_millis(100);
 /// How long one step may take before the node looks again.
 const STEP_MAX: Duration = Duration::from_secs(5);
@@ -34,11 +34,16 @@ pub(crate) fn beyond(view: &View, max: u32) -> Option<(GroupId, u32)> {
     groups.map(|group| (group, version_of(view, group))).find(|(_, version)| *version > max)
 }
 
-/// Whether every group that a view names is applied by `version` at least.
-pub(crate) fn is_at(view: &View, version: u32) -> bool {
-    let groups = core::iter::once(GroupId::DIRECTORY)
-        .chain(view.directory.placements().map(|placement| GroupId(placement.group)));
-    view.directory.cluster().is_some() && groups.map(|g| version_of(view, g)).all(|v| v >= version)
+/// Returns the highest version that a node announces. The test-only version needs both an explicit
+/// setting and a cluster in development mode.
+fn supported_version(configured: u32, development: bool) -> u32 {
+    if development { configured } else { configured.min(APPLY_VERSION) }
+}
+
+/// Returns true if every current and outgoing voter of a group has announced `version`.
+fn voters_support(directory: &DirectoryState, placement: &Placement, version: u32) -> bool {
+    let supports = |n| directory.node(n).is_some_and(|node| node.apply_version_max >= version);
+    placement.speakers().all(supports)
 }
 
 /// Announces and raises, as long as the node lives.
@@ -46,7 +51,7 @@ pub(crate) async fn run(core: Arc<Core>) {
     loop {
         let view = core.views.load();
         let wait = match step(&core, &view).await {
-            Ok(()) if !is_at(&view, core.config.raft.apply_version_max) => LOOK_OFTEN,
+            Ok(()) if view.directory.node(core.me.0).is_none() => LOOK_OFTEN,
             Ok(()) => LOOK_EVERY,
             Err(error) => {
                 tracing::debug!(%error, "apply versions are looked at again");
@@ -72,12 +77,10 @@ async fn propose(
 }
 
 async fn step(core: &Core, view: &View) -> Result<(), ServiceError> {
-    let max = core.config.raft.apply_version_max;
+    let max = supported_version(core.config.raft.apply_version_max, Core::development(view));
     let keys = || core.cluster_key.sealing_keys();
-    let names_keys = view.directory.version() >= SEALING_KEYS;
     let is_news = |node: &Node| {
-        let others = names_keys && !node.sealing_keys.iter().copied().eq(keys());
-        node.apply_version_max != max || others
+        node.apply_version_max != max || !node.sealing_keys.iter().copied().eq(keys())
     };
     if view.directory.node(core.me.0).is_some_and(is_news) {
         let announce = AnnounceNode {
@@ -94,12 +97,66 @@ async fn step(core: &Core, view: &View) -> Result<(), ServiceError> {
             continue;
         }
         let next = version_of(view, group) + 1;
-        let knows = |n: u64| view.directory.node(n).is_some_and(|n| n.apply_version_max >= next);
-        if next <= max && placement.speakers().all(knows) {
+        if next <= max && voters_support(&view.directory, placement, next) {
             let raise = Command::RaiseVersion(RaiseVersion { version: next });
             propose(core, group, caller_kind::SYSTEM, raise).await?;
             tracing::info!(%group, version = next, "every voter knows it: the group is applied by it from now on");
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use tidegate_model::{Key, record::ApplyVersion, version::TEST_VERSION};
+    use tidegate_replica::{Dot, Origin, Record, Stamp};
+
+    use super::*;
+    use crate::config::Raft;
+
+    fn put(directory: &mut DirectoryState, key: &Key, value: &impl Message) {
+        let origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
+        let record = Record {
+            key: key.encode(),
+            value: Some(value.encode_to_vec().into()),
+            stamp: Stamp { epoch: 0, revision: 1 },
+            dot: Dot { origin, sequence: 1 },
+        };
+        directory.absorb(&record).unwrap();
+    }
+
+    #[test]
+    fn the_test_version_needs_a_setting_and_development_mode() {
+        let default = Raft::default().apply_version_max;
+        assert_eq!(supported_version(default, false), APPLY_VERSION);
+        assert_eq!(supported_version(default, true), APPLY_VERSION);
+        assert_eq!(supported_version(TEST_VERSION, false), APPLY_VERSION);
+        assert_eq!(supported_version(TEST_VERSION, true), TEST_VERSION);
+    }
+
+    #[test]
+    fn any_voter_holds_back_a_raise_but_no_read_replica_does() {
+        let mut directory = DirectoryState::default();
+        for (id, apply_version_max) in [(1, 2), (2, 2), (3, 1), (4, 0)] {
+            put(&mut directory, &Key::Node(id), &Node { id, apply_version_max, ..Node::default() });
+        }
+        let can_raise = |voters: &[u64], leaving: &[u64]| {
+            let (voters, leaving) = (voters.to_vec(), leaving.to_vec());
+            voters_support(&directory, &Placement { voters, leaving, ..Placement::default() }, 2)
+        };
+        assert!(can_raise(&[1, 2], &[]));
+        assert!(!can_raise(&[1, 2, 3], &[]));
+        assert!(!can_raise(&[1, 2], &[3]), "an outgoing voter still applies entries");
+        assert!(!can_raise(&[1, 2, 4], &[]), "n4 has not announced a version");
+    }
+
+    #[test]
+    fn a_group_at_a_newer_version_is_detected() {
+        let mut view = View::default();
+        assert_eq!(beyond(&view, APPLY_VERSION), None);
+        put(&mut view.directory, &Key::ApplyVersion(0), &ApplyVersion { version: TEST_VERSION });
+        assert_eq!(beyond(&view, APPLY_VERSION), Some((GroupId::DIRECTORY, TEST_VERSION)));
+        assert_eq!(beyond(&view, TEST_VERSION), None);
+    }
 }

@@ -1,7 +1,7 @@
 //! Refuses the policies that AWS refuses, in AWS's order and words.
 //!
-//! [`PolicyDocument::parse`](crate::PolicyDocument::parse) reads all that was ever stored. AWS
-//! refuses some of it: names with a wildcard where it wants a known word, values that can't be
+//! [`PolicyDocument::parse`](crate::PolicyDocument::parse) accepts more than AWS, which also
+//! rejects these: names with a wildcard where it wants a known word, values that can't be
 //! read, variables that never end. A node asks here before it takes a policy from a caller. What is
 //! applied from a log does not ask: voters of two builds must agree on it.
 //!

@@ -69,11 +69,6 @@ impl CompiledPolicy {
         PolicyDocument::parse(&self.text, self.kind).ok()
     }
 
-    /// True where a statement may apply to other calls than it did before AWS was measured (apply version 5).
-    pub fn is_compared_anew(&self) -> bool {
-        self.statements.iter().any(CompiledStatement::is_compared_anew)
-    }
-
     /// True if an allow names the action, for whatever resource and under whatever conditions.
     pub fn may_allow(&self, request: &Request<'_>) -> bool {
         self.statements

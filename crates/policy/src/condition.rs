@@ -21,8 +21,8 @@ pub(crate) struct Condition {
     operator: Operator,
     pub(crate) key: Key,
     wanted: Wanted,
-    /// The listed values as they were read before AWS was measured. `None`: they say the same.
-    before: Option<Box<Wanted>>,
+    /// The listed values under [`Rules::Strict`], if they differ.
+    strict: Option<Box<Wanted>>,
     /// True where [`Rules`] can differ in whether it holds.
     depends_on_rules: bool,
 }
@@ -83,8 +83,8 @@ impl Wanted {
     fn new(entry: &ConditionEntry, variables: bool, rules: Rules) -> Self {
         let values = &entry.values;
         let texts = || -> Box<[Template]> {
-            let read = |text: &str| match Template::before(text, variables) {
-                Some(before) if rules != Rules::Aws => before,
+            let read = |text: &str| match Template::strict(text, variables) {
+                Some(strict) if rules != Rules::Aws => strict,
                 _ => Template::new(text, variables),
             };
             values.iter().map(|text| read(text)).collect()
@@ -121,7 +121,7 @@ impl Condition {
         let differs = |text: &str| match entry.operator.comparison {
             Comparison::Bool | Comparison::Null => variables && text.contains("${"),
             Comparison::IpAddress => Network::parse(text).is_none() && decimal(text).is_some(),
-            _ => Template::before(text, variables).is_some(),
+            _ => Template::strict(text, variables).is_some(),
         };
         let differs = values.iter().any(|text| differs(text));
         let wanted = Wanted::new(entry, variables, Rules::Aws);
@@ -138,7 +138,7 @@ impl Condition {
             operator: entry.operator,
             key: Key::new(&entry.key),
             wanted,
-            before: differs.then(|| Box::new(Wanted::new(entry, variables, Rules::Before))),
+            strict: differs.then(|| Box::new(Wanted::new(entry, variables, Rules::Strict))),
             depends_on_rules,
         }
     }
@@ -154,22 +154,6 @@ impl Condition {
         }
     }
 
-    /// True where AWS compares the values otherwise than this engine did before AWS was measured, but for characters outside of the
-    /// first plane.
-    pub(crate) fn is_compared_anew(&self) -> bool {
-        let several = || {
-            self.key.is_multivalued()
-                || condition_key(&self.key.to_string()).is_some_and(|key| key.multivalued)
-        };
-        let bare = self.operator.qualifier == Qualifier::None;
-        let short = |list: &[Template]| list.iter().any(Template::is_short_arn);
-        match &self.wanted {
-            Wanted::Absent(_) => self.before.is_some(),
-            Wanted::Arn(list) if short(list) => true,
-            _ => self.before.is_some() || bare && several(),
-        }
-    }
-
     /// Whether the condition can be unknown: values of its type can be unreadable.
     pub(crate) fn can_be_unknown(&self) -> bool {
         !matches!(self.wanted, Wanted::Equals(_) | Wanted::EqualsIgnoringCase(_) | Wanted::Like(_))
@@ -182,20 +166,17 @@ impl Condition {
     /// set operator nothing matches a key of several values, not even of one.
     #[inline]
     pub(crate) fn holds(&self, request: &Request<'_>) -> Truth {
-        if request.context.is_judged_as_before() {
-            return self.judge(request, Rules::Before);
-        }
         let truth = self.judge(request, Rules::Aws);
         if truth == Truth::False && self.depends_on_rules {
-            // A deny goes on to apply where it did.
+            // A deny also applies if the strict rules match.
             return self.judge(request, Rules::Strict).min(Truth::Unknown);
         }
         truth
     }
 
     fn judge(&self, request: &Request<'_>, rules: Rules) -> Truth {
-        let wanted = match &self.before {
-            Some(before) if rules != Rules::Aws => before,
+        let wanted = match &self.strict {
+            Some(strict) if rules != Rules::Aws => strict,
             _ => &self.wanted,
         };
         let values = self.key.values(request);
@@ -213,7 +194,7 @@ impl Condition {
             }
             (Qualifier::None, Some(Values::One(value))) => matches(value),
             (Qualifier::None, Some(values @ Values::Many(_)))
-                if rules == Rules::Before || bug(Bug::OneOfSeveralValuesMatches) =>
+                if bug(Bug::OneOfSeveralValuesMatches) =>
             {
                 let truths = values.iter().map(matches);
                 if operator.negated { Truth::all(truths) } else { Truth::any(truths) }

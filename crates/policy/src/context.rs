@@ -61,8 +61,6 @@ pub struct Context {
     first: bool,
     /// Whether the keys of tags in it are keys of IAM's own tags: those have no case.
     of_iam_tags: bool,
-    /// True where conditions and resources are compared as they were before AWS was measured.
-    as_before: bool,
     /// What holds of many requests, and was written once for all of them.
     general: Option<Arc<Self>>,
 }
@@ -107,19 +105,6 @@ impl Context {
     /// Whether the keys of tags in it have no case.
     pub(crate) fn is_of_iam_tags(&self) -> bool {
         self.of_iam_tags
-    }
-
-    /// The context of a call that is judged as it was before version 5 of applying log entries: voters of older builds
-    /// judge so, and all must agree.
-    #[must_use]
-    pub fn judged_as_before(mut self) -> Self {
-        self.as_before = true;
-        self
-    }
-
-    /// True where conditions and resources are compared as they were before AWS was measured.
-    pub(crate) fn is_judged_as_before(&self) -> bool {
-        self.as_before
     }
 
     /// The context with `general` behind it: what holds of many requests, where this one does not say

@@ -149,16 +149,9 @@ pub struct PolicyDocument {
 impl PolicyDocument {
     /// Parses and validates a policy of the given kind. The error names line, column, what was expected and what was found.
     ///
-    /// This reads all that was ever stored, and so more than AWS takes: [`crate::aws::check`] says
-    /// what a call may bring.
+    /// This accepts more than AWS does. Use [`crate::aws::check`] to validate a policy in a request.
     pub fn parse(text: &str, kind: PolicyKind) -> Result<Self, PolicyError> {
-        parse::document(text, kind, true)
-    }
-
-    /// Parses a policy by the narrower grammar of the first builds, which refused some texts that
-    /// AWS takes. What it reads, it reads as [`Self::parse`] does.
-    pub fn parse_narrow(text: &str, kind: PolicyKind) -> Result<Self, PolicyError> {
-        parse::document(text, kind, false)
+        parse::document(text, kind)
     }
 
     /// The text as it was written.

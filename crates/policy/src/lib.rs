@@ -45,7 +45,7 @@
 //! - A resource that the caller's account owns stands at the caller's place of the organization, unless [`ResourceFacts`] say else.
 //! - Variables before the fifth colon of a resource are refused, save the accounts of caller and resource, which a policy of AWS's own
 //!   has there.
-//! - Where AWS was measured (`testdata/measured-decisions.jsonl`), its answer holds. A deny that applied before, and that only AWS's
+//! - Where AWS was measured (`testdata/measured-decisions.jsonl`), its answer holds. A deny that matches literally, and that only AWS's
 //!   simulator would not apply, still applies.
 //! - An IPv4 address in IPv6's clothes (`::ffff:10.1.2.3`) is the IPv4 address.
 //! - Service control policies may use the whole language, as since 2025; the older limits are not enforced.

@@ -58,8 +58,6 @@ impl Wrong {
 struct Grammar {
     kind: PolicyKind,
     version: Version,
-    /// Reads also the policies that AWS takes and older builds refused.
-    wide: bool,
 }
 
 impl From<JsonError> for Wrong {
@@ -80,16 +78,12 @@ pub(crate) fn wrong<T>(
     Err(Wrong { code, span, expected: expected.into(), found: found.into() })
 }
 
-/// Reads a policy. `wide`: by the grammar of now, and not by that of the first builds.
-pub(crate) fn document(
-    text: &str,
-    kind: PolicyKind,
-    wide: bool,
-) -> Result<PolicyDocument, PolicyError> {
-    read(text, kind, wide).map_err(|wrong| wrong.told(text, kind, aws::sentence(text, kind)))
+/// Parses a policy.
+pub(crate) fn document(text: &str, kind: PolicyKind) -> Result<PolicyDocument, PolicyError> {
+    read(text, kind).map_err(|wrong| wrong.told(text, kind, aws::sentence(text, kind)))
 }
 
-fn read(text: &str, kind: PolicyKind, wide: bool) -> Result<PolicyDocument, Wrong> {
+fn read(text: &str, kind: PolicyKind) -> Result<PolicyDocument, Wrong> {
     if text.len() > DOCUMENT_MAX {
         let found = format!("{} bytes", text.len());
         return wrong(
@@ -129,21 +123,13 @@ fn read(text: &str, kind: PolicyKind, wide: bool) -> Result<PolicyDocument, Wron
     let members = object(root, "a policy as an object")?;
     let stated = members.clone().find(|member| member.key() == "Version");
     let version = stated.map_or(Ok(Version::V2008), version)?;
-    let grammar = Grammar { kind, version, wide };
+    let grammar = Grammar { kind, version };
     let mut document =
         PolicyDocument { source: text.into(), kind, version, id: None, statements: Vec::new() };
     let mut seen_statement = false;
     for member in members {
         match member.key() {
             "Version" => {}
-            "Id" if !wide && !kind.names_principals() => {
-                return wrong(
-                    LintCode::InvalidPolicyElement,
-                    member.key_span(),
-                    "no `Id` in this kind of policy",
-                    "`Id`",
-                );
-            }
             "Id" => document.id = Some(string(member, "a string")?.into()),
             "Statement" => {
                 seen_statement = true;
@@ -209,8 +195,7 @@ fn statements(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Statement>, W
     let mut sids = BTreeSet::new();
     let mut statements: Vec<Statement> = Vec::with_capacity(count);
     // AWS lets statements share an empty name, and those of a resource's policy any.
-    let may_repeat =
-        |sid: &str| grammar.wide && (sid.is_empty() || grammar.kind == PolicyKind::Resource);
+    let may_repeat = |sid: &str| sid.is_empty() || grammar.kind == PolicyKind::Resource;
     for item in items {
         let read = statement(item, grammar)?;
         if let Some(sid) = read.sid.as_ref().filter(|sid| !may_repeat(sid)) {
@@ -303,8 +288,8 @@ fn element(found: &mut Elements, member: Located<'_, '_>, grammar: Grammar) -> R
                 "either `Action` or `NotAction`",
             );
         }
-        "Action" => found.actions = Some(ActionBlock::Action(actions(value, grammar)?)),
-        "NotAction" => found.actions = Some(ActionBlock::NotAction(actions(value, grammar)?)),
+        "Action" => found.actions = Some(ActionBlock::Action(actions(value)?)),
+        "NotAction" => found.actions = Some(ActionBlock::NotAction(actions(value)?)),
         "Resource" | "NotResource" if kind == PolicyKind::Trust => {
             return misplaced(
                 LintCode::RoleTrustPolicySyntaxErrorResource,
@@ -351,7 +336,7 @@ fn element(found: &mut Elements, member: Located<'_, '_>, grammar: Grammar) -> R
             found.principals =
                 Some(PrincipalBlock::NotPrincipal(principals::principals(value, grammar)?));
         }
-        "Condition" => found.conditions = conditions(value, grammar)?,
+        "Condition" => found.conditions = conditions(value)?,
         _ => {
             return misplaced(
                 LintCode::InvalidPolicyElement,
@@ -378,7 +363,7 @@ fn sid(at: Located<'_, '_>, kind: PolicyKind) -> Result<Box<str>, Wrong> {
 
 fn effect(at: Located<'_, '_>, grammar: Grammar) -> Result<StatementEffect, Wrong> {
     // AWS minds the case in the policies of identities alone.
-    let any_case = grammar.wide && matches!(grammar.kind, PolicyKind::Trust | PolicyKind::Resource);
+    let any_case = matches!(grammar.kind, PolicyKind::Trust | PolicyKind::Resource);
     match string(at, "`Allow` or `Deny`")? {
         "Allow" => Ok(StatementEffect::Allow),
         "Deny" => Ok(StatementEffect::Deny),
@@ -390,7 +375,7 @@ fn effect(at: Located<'_, '_>, grammar: Grammar) -> Result<StatementEffect, Wron
     }
 }
 
-fn actions(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Box<str>>, Wrong> {
+fn actions(at: Located<'_, '_>) -> Result<Vec<Box<str>>, Wrong> {
     let expected = "an action as `service:Name`, or `*`";
     let items = at.one_or_many();
     let mut actions = Vec::with_capacity(items.clone().count());
@@ -399,10 +384,9 @@ fn actions(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Box<str>>, Wrong
         // One colon with something on either side, and no white space. (Beyond ASCII, U+0085 and U+00A0 are white space.)
         // AWS takes white space behind the colon; such an action never comes.
         let service = text.split(':').next().unwrap_or_default();
-        let unspaced = if grammar.wide { service } else { text };
         let colons = text.matches(':').count();
-        let spaced = !unspaced.is_ascii() && unspaced.contains(char::is_whitespace)
-            || unspaced.bytes().any(|b| b.is_ascii_whitespace());
+        let spaced = !service.is_ascii() && service.contains(char::is_whitespace)
+            || service.bytes().any(|b| b.is_ascii_whitespace());
         let named = colons == 1 && !text.starts_with(':') && !text.ends_with(':') && !spaced;
         if text != "*" && !named {
             return wrong(LintCode::InvalidAction, item.span(), expected, format!("`{text}`"));
@@ -412,7 +396,7 @@ fn actions(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Box<str>>, Wrong
     Ok(actions)
 }
 
-fn conditions(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<ConditionEntry>, Wrong> {
+fn conditions(at: Located<'_, '_>) -> Result<Vec<ConditionEntry>, Wrong> {
     // There are few operators, so that few are ever listed.
     let mut operators: SmallVec<[Operator; 8]> = SmallVec::new();
     let blocks = object(at, "conditions as an object of operators")?;
@@ -420,7 +404,7 @@ fn conditions(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<ConditionEntr
     for block in blocks {
         let Some(operator) = Operator::parse(block.key()) else {
             // AWS ignores an unknown operator that has no keys.
-            if grammar.wide && object(block, "").is_ok_and(|mut keys| keys.next().is_none()) {
+            if object(block, "").is_ok_and(|mut keys| keys.next().is_none()) {
                 continue;
             }
             let (code, found) = (operator_code(block.key()), format!("`{}`", block.key()));
@@ -436,7 +420,7 @@ fn conditions(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<ConditionEntr
         let (count, mut lower) = (keys.clone().count(), BTreeSet::new());
         for (number, member) in keys.clone().enumerate() {
             let key = member.key();
-            if !is_condition_key(key, grammar.wide) {
+            if !is_condition_key(key) {
                 let code = LintCode::InvalidConditionKeyFormat;
                 let expected = "a condition key as `service:key`";
                 return wrong(code, member.key_span(), expected, format!("`{key}`"));
@@ -463,10 +447,10 @@ fn conditions(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<ConditionEntr
 
 /// Whether a text is written `service:key`. Tag keys, which stand behind a slash, may hold spaces.
 /// AWS also takes a key without a colon, which no request has.
-fn is_condition_key(text: &str, wide: bool) -> bool {
+fn is_condition_key(text: &str) -> bool {
     let well_formed = match text.split_once(':') {
         Some((service, key)) => !service.is_empty() && !key.is_empty(),
-        None => wide && !text.is_empty(),
+        None => !text.is_empty(),
     };
     well_formed && (text.contains('/') || !text.contains(char::is_whitespace))
 }

@@ -1,4 +1,4 @@
-//! Which rules compare the patterns of a policy with a request: AWS's, or those that came before.
+//! The two ways to compare the patterns of a policy with a request.
 
 /// The rules of a comparison. They differ in texts that few policies have.
 ///
@@ -8,10 +8,9 @@
 pub(crate) enum Rules {
     /// As AWS was measured to compare.
     Aws,
-    /// As [`Rules::Before`], but for keys of several values: AWS's services themselves were seen to compare those so.
+    /// The literal reading: `?` is one character, the first brace ends a variable, and a short ARN
+    /// or an address with leading zeros can't be compared.
     Strict,
-    /// As log entries were judged before AWS was measured.
-    Before,
 }
 
 impl Rules {

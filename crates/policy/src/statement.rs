@@ -30,8 +30,8 @@ pub(crate) struct CompiledStatement {
     pub(crate) actions: Element<Box<str>>,
     /// `None` where the policy's kind names no resource: whatever it is attached to.
     pub(crate) resources: Option<Element<Template>>,
-    /// The same patterns as they were read before AWS was measured. `None`: they say the same.
-    pub(crate) resources_before: Option<Box<[Template]>>,
+    /// The same patterns under [`Rules::Strict`], if they differ.
+    pub(crate) strict_resources: Option<Box<[Template]>>,
     pub(crate) conditions: Box<[Condition]>,
 }
 
@@ -55,12 +55,12 @@ impl CompiledStatement {
             ResourceBlock::None => None,
         };
         let listed: &[_] = resources.map_or(&[], |(_, list)| list);
-        let read_before = |text: &str| Template::before(text, variables);
-        let differ = listed.iter().any(|text| read_before(text).is_some());
+        let read_strict = |text: &str| Template::strict(text, variables);
+        let differ = listed.iter().any(|text| read_strict(text).is_some());
         Self {
-            resources_before: differ.then(|| {
+            strict_resources: differ.then(|| {
                 let read = |text: &str| {
-                    read_before(text).unwrap_or_else(|| Template::new(text, variables))
+                    read_strict(text).unwrap_or_else(|| Template::new(text, variables))
                 };
                 listed.iter().map(|text| read(text)).collect()
             }),
@@ -92,11 +92,6 @@ impl CompiledStatement {
             }),
             conditions: statement.conditions.iter().map(|c| Condition::new(c, variables)).collect(),
         }
-    }
-
-    /// True where the statement may apply to other calls than it did before AWS was measured.
-    pub(crate) fn is_compared_anew(&self) -> bool {
-        self.resources_before.is_some() || self.conditions.iter().any(Condition::is_compared_anew)
     }
 
     /// True where it has a condition or a variable.
@@ -138,20 +133,17 @@ impl CompiledStatement {
         })
     }
 
-    /// Asks by the rules of the request. A deny speaks of a resource also where it did before AWS was measured.
+    /// Evaluates `covers` under AWS's rules and, for a deny, also under the strict rules.
     fn by_rules(&self, request: &Request<'_>, covers: impl Fn(&Self, Rules) -> bool) -> bool {
-        if request.context.is_judged_as_before() {
-            return covers(self, Rules::Before);
-        }
         // Rules count the characters of other texts alike.
-        let may_differ = || self.resources_before.is_some() || !request.resource.is_ascii();
+        let may_differ = || self.strict_resources.is_some() || !request.resource.is_ascii();
         covers(self, Rules::Aws)
             || self.effect == StatementEffect::Deny && may_differ() && covers(self, Rules::Strict)
     }
 
     fn patterns(&self, rules: Rules) -> &[Template] {
-        match (&self.resources_before, &self.resources) {
-            (Some(before), _) if rules != Rules::Aws => before,
+        match (&self.strict_resources, &self.resources) {
+            (Some(strict), _) if rules != Rules::Aws => strict,
             (_, Some(element)) => &element.patterns,
             (_, None) => &[],
         }

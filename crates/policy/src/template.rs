@@ -36,17 +36,17 @@ impl Template {
     /// Reads a text. Without `variables` (language version 2008-10-17) `${...}` is literal.
     pub(crate) fn new(text: &str, variables: bool) -> Self {
         Self::read(text, variables, |behind| {
-            Variable::read(behind).or_else(|| Variable::read_before(behind))
+            Variable::read(behind).or_else(|| Variable::read_strict(behind))
         })
     }
 
-    /// Reads a text as it was read before AWS was measured. `None`: it says the same.
-    pub(crate) fn before(text: &str, variables: bool) -> Option<Self> {
+    /// Parses a text under [`Rules::Strict`]. Returns `None` if that makes no difference.
+    pub(crate) fn strict(text: &str, variables: bool) -> Option<Self> {
         if !variables || !text.contains("${") {
             return None;
         }
-        let before = Self::read(text, variables, Variable::read_before);
-        (before != Self::new(text, variables)).then_some(before)
+        let strict = Self::read(text, variables, Variable::read_strict);
+        (strict != Self::new(text, variables)).then_some(strict)
     }
 
     fn read<'t>(
@@ -272,8 +272,8 @@ impl<'t> Variable<'t> {
         Some((Self { name, is_escape, default: Some(default) }, after))
     }
 
-    /// The same as it was done before AWS was measured: the first brace ends a variable.
-    fn read_before(text: &'t str) -> Option<(Self, &'t str)> {
+    /// The same under [`Rules::Strict`]: the first brace ends a variable.
+    fn read_strict(text: &'t str) -> Option<(Self, &'t str)> {
         let (inner, after) = text.split_once('}')?;
         let unquoted = |text: &'t str| {
             text.strip_prefix('\'').and_then(|text| text.strip_suffix('\'')).unwrap_or(text)
@@ -340,7 +340,7 @@ fn variables(text: &str) -> impl Iterator<Item = (&str, bool)> {
     let mut rest = text;
     let next = move || {
         let (_, behind) = rest.split_once("${")?;
-        let (variable, after) = Variable::read(behind).or_else(|| Variable::read_before(behind))?;
+        let (variable, after) = Variable::read(behind).or_else(|| Variable::read_strict(behind))?;
         rest = after;
         Some(variable)
     };
@@ -364,7 +364,7 @@ pub(crate) fn without_variables(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, behind)) = rest.split_once("${") {
-        let variable = Variable::read(behind).or_else(|| Variable::read_before(behind));
+        let variable = Variable::read(behind).or_else(|| Variable::read_strict(behind));
         let Some((_, after)) = variable else { break };
         plain.push_str(before);
         plain.push('*');

@@ -225,7 +225,8 @@ pub(crate) fn is_arn(text: &str) -> bool {
 /// Whether an ARN matches, its six parts one by one: a wildcard never crosses one of the first five colons
 /// (AWS, "ARN condition operators"). What has fewer than six parts is no ARN, so that the answer is unknown.
 ///
-/// A pattern may end early: `arn:aws:iam` matches whatever its parts match. Before AWS was measured it was unknown what such a pattern matches.
+/// A pattern may end early: `arn:aws:iam` matches whatever its parts match. Under
+/// [`Rules::Strict`] the result for such a pattern is unknown.
 pub(crate) fn arn_matches<P: Pattern + ?Sized>(pattern: &P, arn: &str, rules: Rules) -> Truth {
     let colons = |at: &usize| match pattern.token(*at) {
         None => Some(false),
@@ -294,8 +295,8 @@ mod tests {
             assert_eq!(wildcard_matches(pattern, text), expected, "{pattern} {text}");
         }
         for (pattern, expected) in [("?", true), ("??", false)] {
-            let before = bytes_match(pattern.as_bytes(), "😀".as_bytes(), Rules::Before);
-            assert_eq!(before, expected, "{pattern}");
+            let strict = bytes_match(pattern.as_bytes(), "😀".as_bytes(), Rules::Strict);
+            assert_eq!(strict, expected, "{pattern}");
         }
     }
 
@@ -367,8 +368,8 @@ mod tests {
             let found = arn_matches(pattern.as_bytes(), arn, Rules::Aws);
             assert_eq!(found, expected, "{pattern} {arn}");
             let is_short = pattern.matches(':').count() < 5;
-            let before = arn_matches(pattern.as_bytes(), arn, Rules::Before);
-            assert_eq!(before, if is_short { Unknown } else { expected }, "{pattern} {arn}");
+            let strict = arn_matches(pattern.as_bytes(), arn, Rules::Strict);
+            assert_eq!(strict, if is_short { Unknown } else { expected }, "{pattern} {arn}");
         }
     }
 }

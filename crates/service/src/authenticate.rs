@@ -7,11 +7,7 @@ use tidegate_authn::{
     SessionTag, SigningKey, SigningKeyCache,
 };
 use tidegate_model::{
-    AccountState, CallerRef, Need, Resolved, Subject,
-    command::caller_kind,
-    record::Tag,
-    region::CLOCK_SKEW_MAX_MILLIS,
-    version::{FOUND_ENTITIES, VOTERS_SPEAK},
+    AccountState, CallerRef, Need, Resolved, Subject, command::caller_kind, record::Tag,
 };
 use tidegate_policy::{
     AccountId, Action, Arn, Context, Decision, Organization, Request, UnixMillis,
@@ -44,9 +40,6 @@ pub struct Caller {
 /// Takes an action, a resource and the decision about them. The audit trail records these.
 pub type Witness = fn(&str, &str, &Decision);
 
-/// Longest session of any kind, that of a user: a day and a half.
-const SESSION_MILLIS_MAX: u64 = 36 * 3_600_000;
-
 /// The refusal of an access key that a node does not know.
 pub fn unknown_key(id: &str) -> ServiceError {
     let shown: String = id.chars().take(24).collect();
@@ -54,18 +47,6 @@ pub fn unknown_key(id: &str) -> ServiceError {
         "the access key `{shown}` is not known at this node, or not active; it may not have arrived yet"
     );
     ServiceError::new(Reason::InvalidClientTokenId, message)
-}
-
-/// Whether a session of these times is good without the signature of a node: in a cluster of older builds nobody signed before the
-/// first key was known. Since [`FOUND_ENTITIES`] every session is signed, whatever its times.
-pub(crate) fn needs_no_signature(view: &View, issued: u64, expires: u64) -> bool {
-    if view.directory.version() >= FOUND_ENTITIES {
-        return false;
-    }
-    let keys = view.directory.nodes().flat_map(|n| view.directory.signing_keys_of(n.id));
-    let since = keys.map(|key| key.registered).min().unwrap_or(u64::MAX);
-    let early = issued < since.saturating_add(CLOCK_SKEW_MAX_MILLIS);
-    early && expires.saturating_sub(issued) <= SESSION_MILLIS_MAX
 }
 
 /// Whether a node issued a session after it had left the cluster.
@@ -77,11 +58,10 @@ fn is_late(view: &View, node: u64, at: u64) -> bool {
 /// True if a session that `node` began counts at other nodes, too.
 pub(crate) fn counts_everywhere(view: &View, node: u64, session: &Session) -> bool {
     let directory = &view.directory;
-    directory.version() < VOTERS_SPEAK
-        || AccountId::from_u64(session.account).is_ok_and(|account| {
-            directory.issues_everywhere(node, account)
-                || directory.spoke_for(node, account, session.issued, session.expires)
-        })
+    AccountId::from_u64(session.account).is_ok_and(|account| {
+        directory.issues_everywhere(node, account)
+            || directory.spoke_for(node, account, session.issued, session.expires)
+    })
 }
 
 /// Refuses a session that none of the cluster's nodes issued: to seal its token takes the key of the cluster, which all nodes have; to
@@ -95,9 +75,6 @@ pub(crate) fn check_issuer(
 ) -> Result<(), ServiceError> {
     let refuse = |message: String| Err(ServiceError::new(Reason::InvalidClientTokenId, message));
     let Some(issued) = issued else {
-        if needs_no_signature(view, session.issued, session.expires) {
-            return Ok(());
-        }
         return refuse("the session token is not signed by a node of this cluster".to_owned());
     };
     let key = view.directory.signing_keys_of(issued.node).find(|k| issued.names(&k.public));

@@ -197,7 +197,7 @@ pub fn assume_federated(
     if let Some(quarantine) = contained(view, state, &of_role, now) {
         return Err(refusal(quarantine));
     }
-    check_policies(view, &request.policies)?;
+    check_policies(&request.policies)?;
     let lineage =
         vouched.behind.map_or(Ok(Vec::new()), |behind| descent(view, behind, state, now))?;
     let order = Order {

@@ -270,7 +270,7 @@ pub fn assume_role(
     }
     let seconds = seconds(caller, request.duration_seconds, role)?;
     let lineage = may_begin(view, caller, state, &role.id, now)?;
-    check_policies(view, &request.policies)?;
+    check_policies(&request.policies)?;
     let order = Order {
         kind: SessionKind::Role,
         account: account.as_u64(),
@@ -340,4 +340,4 @@ pub(crate) fn good_from(view: &View, state: &AccountState, role_id: &str, now: U
 }
 
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;

@@ -16,7 +16,6 @@ use std::{collections::BTreeMap, rc::Rc, time::Duration};
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_client::Credentials;
-use tidegate_model::version::APPLY_VERSION;
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse, SetIssuingRequest},
     iam::v1::{CreateAccessKeyRequest, CreateUserRequest},
@@ -85,14 +84,12 @@ pub(crate) async fn soon<T>(attempt: impl AsyncFn() -> Result<T, Failure>) -> Re
     }
 }
 
-async fn upgraded() -> Result<DescribeClusterResponse, Failure> {
-    let cluster = client(1, PATIENCE)?.send(&DescribeClusterRequest {}).await?;
-    let is_there = cluster.groups.iter().all(|group| group.apply_version == APPLY_VERSION);
-    if is_there { Ok(cluster) } else { Err("a group is not at the newest version".into()) }
+async fn describe() -> Result<DescribeClusterResponse, Failure> {
+    Ok(client(1, PATIENCE)?.send(&DescribeClusterRequest {}).await?)
 }
 
 async fn prepare(taken: u64, role: Role) -> Result<Before, Failure> {
-    soon(upgraded).await?;
+    soon(describe).await?;
     let (operator, mut keys) = (client(1, PATIENCE)?, BTreeMap::new());
     for name in [INNOCENT, HOSTAGE, THIEF] {
         operator.send(&CreateUserRequest { user_name: name.into(), ..Default::default() }).await?;
@@ -114,7 +111,7 @@ async fn prepare(taken: u64, role: Role) -> Result<Before, Failure> {
         operator.send(&AddGroupRequest { voters: vec![taken], ..Default::default() }).await?;
     }
     tokio::time::sleep(PATIENCE).await;
-    Ok(Before { taken, cluster: soon(upgraded).await?, keys })
+    Ok(Before { taken, cluster: soon(describe).await?, keys })
 }
 
 /// Quarantines the thief at a node, and gives the quarantine's id.

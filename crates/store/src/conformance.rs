@@ -19,7 +19,6 @@ fn suite(engine: Arc<dyn Engine>) {
     records(&store);
     many_records_of_one_sequence(&store);
     a_whole_state(&store);
-    format_1(&store);
     unreadable_ranges_say_that_there_is_more(&store);
 }
 
@@ -162,27 +161,6 @@ fn a_whole_state(store: &NodeStore) {
     assert_eq!(store.floor(origin), 9, "tombstones that the sender had collected are missing here");
 }
 
-/// A store of the format before has its tombstones found when it is opened.
-fn format_1(store: &NodeStore) {
-    let dot = Dot { origin: ORIGIN, sequence: 20 };
-    let dead = Record { dot, ..record("dead", None, 20) };
-    let (batch, _) = store.merge(&[dead], &Clock::from_iter([(ORIGIN, 20)]), None).unwrap();
-    store.engine().apply(&batch).unwrap();
-    let tombstones = store.tombstones().unwrap();
-    let engine = Arc::clone(store.engine());
-    let mut older = Batch::default();
-    older.put(Tree::Store, Bytes::from_static(b"format"), 1u32.to_be_bytes().to_vec());
-    for (row, _) in
-        engine.scan(Tree::Tombstone, Bound::Unbounded, Bound::Unbounded, usize::MAX).unwrap()
-    {
-        older.delete(Tree::Tombstone, row);
-    }
-    engine.apply(&older).unwrap();
-    let again = NodeStore::open(Arc::clone(&engine), Committer::inline(engine)).unwrap();
-    assert_eq!(again.tombstones().unwrap(), tombstones);
-    assert!(tombstones > 0);
-}
-
 #[test]
 fn memory() {
     suite(Arc::new(MemoryEngine::default()));
@@ -217,7 +195,7 @@ fn sled_keeps_what_it_had_over_a_restart_and_refuses_another_format() {
     batch.put(Tree::Store, Bytes::from_static(b"format"), 7u32.to_be_bytes().to_vec());
     engine.apply(&batch).unwrap();
     let refused = NodeStore::open(engine.clone(), Committer::inline(engine)).unwrap_err();
-    assert_eq!(refused, StoreError::Format { found: 7, expected: 2 });
+    assert_eq!(refused, StoreError::Format { found: 7, expected: crate::format::FORMAT });
 }
 
 #[test]

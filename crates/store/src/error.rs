@@ -25,6 +25,26 @@ pub enum StoreError {
         /// What this program knows.
         expected: u32,
     },
+    /// The data directory is from before the first release.
+    #[error(
+        "`{path}` was written by an unreleased build whose format is no longer supported, and was \
+         left untouched: use that build, or start a new cluster in an empty directory"
+    )]
+    ObsoleteFormat {
+        /// The directory.
+        path: String,
+    },
+    /// The data directory has a format that this build does not know yet.
+    #[error(
+        "`{path}` has format {found}, which is newer than this build, and was left untouched: \
+         start a newer build"
+    )]
+    NewerFormat {
+        /// The directory.
+        path: String,
+        /// Its format.
+        found: u32,
+    },
     /// A row is larger than a row may be. The caller's request is too large.
     #[error("a row of {0} bytes is too large")]
     TooLarge(usize),

@@ -12,10 +12,8 @@ use tidegate_replica::{
     lattice::{Lattice, LwwRecord},
 };
 
-use crate::{Batch, Committer, Engine, StoreError, Tree, keys, rows};
+use crate::{Batch, Committer, Engine, StoreError, Tree, format::FORMAT, keys, rows};
 
-/// The format of this store. Format 1 had no rows of [`Tree::Tombstone`].
-const FORMAT: u32 = 2;
 /// Rows that one step of a scan reads.
 const SCAN_STEP: usize = 1_024;
 /// Bytes that a record takes in a message besides its key and value.
@@ -85,30 +83,12 @@ impl NodeStore {
             }
             Some(found) => match <[u8; 4]>::try_from(&*found).map_or(0, u32::from_be_bytes) {
                 FORMAT => {}
-                1 => {
-                    let store = Self { engine, committer };
-                    store.upgrade_format_1()?;
-                    return Ok(store);
-                }
                 found => return Err(StoreError::Format { found, expected: FORMAT }),
             },
         }
         let store = Self { engine, committer };
         store.empty_if_condemned()?;
         Ok(store)
-    }
-
-    /// Writes what a store of format 1 lacks. A crash in between leaves a store of format 1.
-    fn upgrade_format_1(&self) -> Result<(), StoreError> {
-        let mut batch = Batch::default();
-        self.for_each_record(|record| {
-            if record.value.is_none() {
-                put_index(&mut batch, &record);
-            }
-        })?;
-        batch.put(Tree::Store, Bytes::from_static(b"format"), FORMAT.to_be_bytes().to_vec());
-        self.engine.apply(&batch)?;
-        self.engine.sync()
     }
 
     /// The key space itself.

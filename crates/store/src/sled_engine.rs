@@ -218,7 +218,7 @@ impl SledEngine {
         if options.sync == SyncMode::FlushOnly && !cfg!(debug_assertions) {
             return Err(StoreError::Unsafe("a store without fsync is for tests only"));
         }
-        std::fs::create_dir_all(folder).map_err(|e| io_failed(&e))?;
+        crate::init_data_directory(folder)?;
         keep_private(folder);
         let db = open_locked(folder, options.cache_bytes)?;
         db.flush().map_err(|e| failed(&e))?;

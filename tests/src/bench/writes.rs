@@ -103,19 +103,6 @@ async fn leader(cluster: &Cluster) -> Result<Vec<Client>, Failure> {
     Err("group 1 has no leader".into())
 }
 
-/// Waits until the apply versions stand still. A new cluster begins with the first, and its longer entries.
-async fn raised(client: &Client) -> Result<(), Failure> {
-    let mut before = Vec::new();
-    loop {
-        let groups = client.send(&DescribeClusterRequest {}).await?.groups;
-        let versions: Vec<u32> = groups.iter().map(|group| group.apply_version).collect();
-        if core::mem::replace(&mut before, versions) == before {
-            return Ok(());
-        }
-        tokio::time::sleep(Duration::from_secs(3)).await;
-    }
-}
-
 async fn users(client: &Client) -> Result<(), Failure> {
     for n in 0..ENTITIES {
         let message = CreateUserRequest {
@@ -233,7 +220,6 @@ pub(crate) async fn run(binary: &Path, args: &Args) -> Result<(), Failure> {
     }
     let mut clients = leader(&cluster).await?;
     users(clients.first().ok_or("no connection")?).await?;
-    raised(clients.first().ok_or("no connection")?).await?;
     if args.user {
         clients = as_user(clients).await?;
     }

@@ -295,7 +295,7 @@ impl Step<'_> {
     fn trust_policy(&self, text: &str) -> Result<PolicyDocument, Rejection> {
         let max = self.account.quota(Quota::TRUST_POLICY);
         let too_long = || Rejection::limit(Quota::TRUST_POLICY.name, max);
-        validate::document(text, PolicyKind::Trust, max, self.version, too_long)
+        validate::document(text, PolicyKind::Trust, max, too_long)
     }
 }
 

@@ -10,7 +10,6 @@ use crate::{
     },
     rejection::{Rejection, RejectionKind},
     resource::{Body, LoginProfile, Resource},
-    version::SIGN_IN,
 };
 use tidegate_policy::PrincipalKind;
 
@@ -138,9 +137,7 @@ impl Step<'_> {
         device.user = Some(user);
         device.enabled = self.time;
         device.last_step = c.step;
-        if self.version >= SIGN_IN {
-            resource.makers.clone_from(&self.makers);
-        }
+        resource.makers.clone_from(&self.makers);
         self.put_device(resource, device);
         Ok(Reply::Done(true))
     }

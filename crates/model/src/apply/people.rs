@@ -137,7 +137,6 @@ impl Step<'_> {
     }
 
     pub(super) fn change_sign_in(&mut self, c: &ChangeSignIn, access_key: &str) -> Answer {
-        self.check_sign_in_version()?;
         let account = self.account;
         let entity =
             account.entity_of(&c.user).ok_or_else(|| Rejection::no_such("user", &c.user))?;
@@ -211,7 +210,7 @@ impl Step<'_> {
 
     fn add_device(&mut self, user: &str, new: &NewDevice) -> Result<(), Rejection> {
         let kind = ResourceKind::MfaDevice;
-        self.check_device(&new.name)?;
+        super::resources::check_device_name(&new.name)?;
         if self.account.resource(kind, &new.name).is_some() {
             return Err(taken(kind, &new.name));
         }
@@ -308,7 +307,7 @@ impl Step<'_> {
         Ok(())
     }
 
-    /// Draws the consequences of a command that has succeeded. Older versions have no record that it touches.
+    /// Draws the consequences of a command that has succeeded.
     pub(super) fn follow_in_sign_in(&mut self, command: &Command, access_key: &str) {
         let account = self.account;
         match command {

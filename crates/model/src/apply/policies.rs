@@ -66,7 +66,7 @@ impl Step<'_> {
     fn check_managed(&self, text: &str) -> Result<(), Rejection> {
         let max = MANAGED_POLICY_MAX;
         let too_long = || Rejection::limit("PolicySize", max);
-        validate::document(text, PolicyKind::Identity, max, self.version, too_long).map(|_| ())
+        validate::document(text, PolicyKind::Identity, max, too_long).map(|_| ())
     }
 
     pub(crate) fn create_policy(&mut self, c: &CreatePolicy) -> Answer {
@@ -246,8 +246,7 @@ impl Step<'_> {
             let message = format!("Maximum policy size of {max} bytes exceeded for {kind} {name}");
             Rejection::new(RejectionKind::LimitExceeded, message)
         };
-        let document =
-            validate::document(&c.document, PolicyKind::Identity, max, self.version, too_long)?;
+        let document = validate::document(&c.document, PolicyKind::Identity, max, too_long)?;
         let used: usize =
             others().map(|i| i.document.chars().filter(|c| !c.is_whitespace()).count()).sum();
         if used + document.counted_size() > max {

@@ -9,7 +9,6 @@ use crate::{
         may_lift, quarantine_is_over, quarantined, void_is_over,
     },
     rejection::{Rejection, RejectionKind},
-    version::VOTERS_SPEAK,
 };
 
 /// Refuses a caller whom a quarantine denies that was imported before this command, or whose session is void by what was. `time`: the
@@ -27,7 +26,7 @@ pub(super) fn check_standing(
             format!("The caller is quarantined by {}: {}", q.id, q.reason),
         ));
     }
-    // The leader that imported a time has judged it: here every one counts, as in older builds.
+    // The leader that imported a time has judged it: here every one counts.
     if caller.kind == caller_kind::SESSION
         && is_void(None, account, &caller.id, caller.issued, u64::MAX, &|_| true)
     {
@@ -61,7 +60,7 @@ impl Step<'_> {
                 self.changes.put(Key::Imported(self.number, id.to_owned()), quarantine);
             }
         }
-        for id in c.withdrawn.iter().filter(|_| self.version >= VOTERS_SPEAK) {
+        for id in &c.withdrawn {
             if self.account.has_imported(id) && !c.quarantines.iter().any(|q| q.id == *id) {
                 self.changes.delete(Key::Imported(self.number, id.clone()));
             }

@@ -17,7 +17,6 @@ use crate::{
     record::{Fence, Home},
     rejection::{Rejection, RejectionKind},
     state::Applied,
-    version::VOTERS_SPEAK,
 };
 
 type Step = Result<(Vec<Record>, Vec<LocalRow>), Rejection>;
@@ -119,7 +118,7 @@ impl GroupState {
         // Later writes count on from the base, and must come out newer than every row.
         let is_sound =
             c.base < u64::MAX / 4 && place.home.as_ref().is_none_or(|home| home.base <= c.base);
-        if !is_sound && self.version() >= VOTERS_SPEAK {
+        if !is_sound {
             return Err(Rejection::invalid("The revisions of a move can't go on from its base."));
         }
         let dot = Dot { origin: origin(self.group), sequence: index };

@@ -6,10 +6,7 @@ use tidegate_policy::Context;
 
 use crate::{
     AccountState, Key, Reply,
-    apply::{
-        Answer, Step, held, judged_at, mfa::missing as mfa_missing,
-        service_linked::check_unprotected,
-    },
+    apply::{Answer, Step, held, mfa::missing as mfa_missing, service_linked::check_unprotected},
     mfa::{MfaDevice, hardware_serial},
     record::Account,
     rejection::{Rejection, RejectionKind},
@@ -18,7 +15,6 @@ use crate::{
         entity_of_instance, holder, role_of_instance, trusts_service,
     },
     validate,
-    version::{AUDIT_SINKS, FOUND_ENTITIES, HARDWARE_TOKENS, PATHS_OF_DEVICES},
 };
 
 /// Client ids of an OIDC provider.
@@ -113,8 +109,23 @@ fn updated(old: &Body, new: &Body) -> Result<Body, Rejection> {
     })
 }
 
+/// Validates the resource name of an MFA device. That of a virtual device starts with its path.
+pub(super) fn check_device_name(name: &str) -> Result<(), Rejection> {
+    if hardware_serial(name).is_some() {
+        return Ok(());
+    }
+    let device = match name.rsplit_once('/') {
+        Some((path, device)) => {
+            validate::path(&format!("/{path}/"))?;
+            device
+        }
+        None => name,
+    };
+    validate::name("virtualMFADeviceName", device, 226).map(drop)
+}
+
 /// Whether an instance can be given its role: there is one, and its trust policy lets instances have it.
-fn check_instance(account: &AccountState, new: &Resource, version: u32) -> Result<(), Rejection> {
+fn check_instance(account: &AccountState, new: &Resource) -> Result<(), Rejection> {
     let Some(Body::Instance(instance)) = &new.body else { return Err(mismatch()) };
     let well_formed = new.name.strip_prefix("i-").is_some_and(|id| {
         id.len() == 17 && id.bytes().all(|b| b.is_ascii_digit() || (b'a'..=b'f').contains(&b))
@@ -136,7 +147,7 @@ fn check_instance(account: &AccountState, new: &Resource, version: u32) -> Resul
         role => Rejection::no_such("role", role),
     })?;
     let arn = ResourceKind::Instance.arn(account, &new.path, &new.name);
-    if trusts_service(account, &role.value, EC2, &arn, judged_at(version, Context::default())) {
+    if trusts_service(account, &role.value, EC2, &arn, Context::default()) {
         return Ok(());
     }
     let message =
@@ -217,10 +228,7 @@ impl Step<'_> {
             ResourceKind::InstanceProfile => {
                 drop(validate::name("instanceProfileName", name, 128)?);
             }
-            ResourceKind::MfaDevice => self.check_device(name)?,
-            ResourceKind::AuditSink if self.version < AUDIT_SINKS => {
-                return Err(Rejection::invalid("Upgrade all voters to add sinks."));
-            }
+            ResourceKind::MfaDevice => check_device_name(name)?,
             ResourceKind::LoginProfile => {
                 self.account.user(name).ok_or_else(|| Rejection::no_such("user", name))?;
             }
@@ -229,7 +237,7 @@ impl Step<'_> {
             }
             ResourceKind::AccountProperties => held::check_properties(body)?,
             _ if kind.is_held() => self.check_holder(kind, name, body)?,
-            ResourceKind::Instance => check_instance(self.account, new, self.version)?,
+            ResourceKind::Instance => check_instance(self.account, new)?,
             _ => {}
         }
         if self.account.resource(kind, name).is_some() {
@@ -259,7 +267,6 @@ impl Step<'_> {
         let mut made = Resource { path, created: self.time, makers, ..new.clone() };
         if let Some(Body::Instance(instance)) = made.body.as_mut() {
             let entity = entity_of_instance(self.account, instance);
-            let entity = entity.filter(|_| self.version >= FOUND_ENTITIES);
             instance.entity = entity.unwrap_or_default().to_owned();
         }
         if let Some(body) = made.body.as_mut() {
@@ -287,29 +294,6 @@ impl Step<'_> {
             self.changes.delete(Key::Resource(self.number, kind, name));
         }
         true
-    }
-
-    /// Refuses the name of a device that can't be made. From [`PATHS_OF_DEVICES`] on the name begins with the path.
-    pub(super) fn check_device(&self, name: &str) -> Result<(), Rejection> {
-        if hardware_serial(name).is_some() {
-            if self.version < HARDWARE_TOKENS {
-                return Err(Rejection::invalid("Upgrade all voters to import hardware tokens."));
-            }
-            return Ok(());
-        }
-        let kind = ResourceKind::MfaDevice;
-        let (path, device) = match name.rsplit_once('/') {
-            Some((path, device)) if self.version >= PATHS_OF_DEVICES => {
-                (validate::path(&format!("/{path}/"))?, device)
-            }
-            _ => (String::new(), name),
-        };
-        validate::name("virtualMFADeviceName", device, 226)?;
-        let older = self.account.resource(kind, device).filter(|_| !path.is_empty());
-        if older.is_some_and(|older| older.value.path == path) {
-            return Err(taken(kind, device));
-        }
-        Ok(())
     }
 
     fn delete_resource(&mut self, kind: ResourceKind, name: &str) -> Answer {

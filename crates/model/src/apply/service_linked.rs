@@ -7,7 +7,7 @@ use crate::{
     record::{Edge, Role},
     rejection::{Rejection, RejectionKind},
     resource::{Body, Resource, ResourceKind, RoleDeletion},
-    service_linked::{PATH, role_at},
+    service_linked::{self, PATH},
     validate,
 };
 
@@ -37,7 +37,7 @@ pub(super) fn check_path(path: &str) -> Result<(), Rejection> {
 
 impl Step<'_> {
     pub(crate) fn create_service_linked_role(&mut self, c: &CreateServiceLinkedRole) -> Answer {
-        let made = role_at(self.version, &c.service, &c.suffix)?;
+        let made = service_linked::role(&c.service, &c.suffix)?;
         validate::description(&c.description)?;
         let lower = validate::name("roleName", &made.name, 64)?;
         if self.account.role(&lower).is_some() {

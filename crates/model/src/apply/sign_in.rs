@@ -10,7 +10,6 @@ use crate::{
         Attempt, DAY_MILLIS, FRESH_MILLIS, Factor, Federated, Grant, Pending, Person, Recover,
         Recovery, Session, SignIn, SignInStep, UsedAssertion,
     },
-    version::SIGN_IN,
 };
 
 /// Sessions of one person. The same number bounds her unfinished sign-ins, known devices and recent assertions.
@@ -33,13 +32,6 @@ fn push_bounded<T>(list: &mut Vec<T>, item: T) {
 }
 
 impl Step<'_> {
-    pub(super) fn check_sign_in_version(&self) -> Result<(), Rejection> {
-        if self.version < SIGN_IN {
-            return Err(Rejection::invalid("Upgrade all voters to let people sign in."));
-        }
-        Ok(())
-    }
-
     pub(super) fn put_body(&mut self, name: &str, body: Body) {
         let kind = body.kind();
         self.put_resource(
@@ -85,7 +77,6 @@ impl Step<'_> {
 
     /// Replies `Done(false)` to a wrong try that was counted.
     pub(super) fn sign_in(&mut self, c: &SignIn) -> Answer {
-        self.check_sign_in_version()?;
         match c.step.as_ref().ok_or_else(mismatch)? {
             SignInStep::Attempt(c) => return self.attempt(c),
             SignInStep::Federated(c) => self.federated(c)?,

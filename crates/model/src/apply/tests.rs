@@ -8,6 +8,7 @@ mod quotas;
 mod region;
 mod secrets;
 mod trusted;
+mod version;
 
 use proptest::prelude::*;
 

@@ -7,7 +7,6 @@ use crate::{
     record::TrustedPrincipal,
     rejection::{Rejection, RejectionKind},
     trusted::{account_of, is_entity},
-    version::FOUND_ENTITIES,
 };
 
 impl Step<'_> {
@@ -21,9 +20,6 @@ impl Step<'_> {
         found: &[TrustedPrincipal],
     ) -> Result<Vec<TrustedPrincipal>, Rejection> {
         let mut trusted: Vec<TrustedPrincipal> = Vec::new();
-        if self.version < FOUND_ENTITIES {
-            return Ok(trusted);
-        }
         for name in policy.aws_principals().filter(|name| is_entity(name)) {
             if trusted.iter().any(|known| known.name == name) {
                 continue;

@@ -1,10 +1,7 @@
 //! The end of an account: closed, erased by its group, forgotten.
 
 use super::DirectoryState;
-use crate::{
-    Key, Reply, apply::Changes, record::AccountPlacement, rejection::Rejection,
-    version::FOUND_ENTITIES,
-};
+use crate::{Key, Reply, apply::Changes, record::AccountPlacement, rejection::Rejection};
 
 impl DirectoryState {
     fn placed(&self, account: u64) -> Result<&AccountPlacement, Rejection> {
@@ -49,13 +46,6 @@ impl DirectoryState {
         }
         for id in self.keys_of(account) {
             changes.delete(Key::ChosenKey(id.to_owned()));
-        }
-        for (alias, _) in self.aliases.iter().filter(|(_, (owner, _))| *owner == account) {
-            changes.delete(Key::Alias(alias.to_string()));
-        }
-        if self.version() < FOUND_ENTITIES {
-            changes.delete(Key::AccountPlacement(account));
-            return Ok(Reply::Done(true));
         }
         // Whoever held credentials of this account must never hold ones of another.
         let closed = AccountPlacement {

@@ -16,7 +16,6 @@ use crate::{
     record::{AccountPlacement, Departed, Node, Placement, node_state},
     rejection::{Rejection, RejectionKind},
     secrets::SEALING_KEYS_MAX,
-    version::SEALING_KEYS,
 };
 
 /// Groups of accounts that a cluster may have: each costs every node some memory, and its voters some time.
@@ -83,13 +82,11 @@ impl DirectoryState {
     /// What a node says of itself.
     pub(super) fn announce_node(&self, c: &AnnounceNode, changes: &mut Changes) -> Answer {
         let node = self.known_node(c.node)?;
-        let mut said = Node { apply_version_max: c.apply_version_max, ..node.clone() };
-        if self.version() >= SEALING_KEYS {
-            if c.sealing_keys.len() > SEALING_KEYS_MAX {
-                return Err(Rejection::limit("SealingKeysPerNode", SEALING_KEYS_MAX));
-            }
-            said.sealing_keys.clone_from(&c.sealing_keys);
+        if c.sealing_keys.len() > SEALING_KEYS_MAX {
+            return Err(Rejection::limit("SealingKeysPerNode", SEALING_KEYS_MAX));
         }
+        let (apply_version_max, sealing_keys) = (c.apply_version_max, c.sealing_keys.clone());
+        let said = Node { apply_version_max, sealing_keys, ..node.clone() };
         if said != *node {
             changes.put(Key::Node(c.node), &said);
         }
@@ -275,7 +272,7 @@ impl DirectoryState {
         if placement.epoch == c.epoch && placement.moved {
             let left =
                 self.placements.get(&placement.previous).map(|p| (**p).clone()).unwrap_or_default();
-            let former = self.retired(
+            let former = Self::retired(
                 &[&placement.former[..], &left.former].concat(),
                 left.speakers(),
                 time,

@@ -105,7 +105,7 @@ impl DirectoryState {
             voters: c.voters.iter().copied().collect::<BTreeSet<_>>().into_iter().collect(),
             leaving: if c.voters.contains(&seed) { Vec::new() } else { vec![seed] },
             changes: placement.changes + 1,
-            former: self.retired(&placement.former, placement.speakers(), time),
+            former: Self::retired(&placement.former, placement.speakers(), time),
             ended,
             ..(**placement).clone()
         }))

@@ -402,19 +402,11 @@ fn an_account_ends_closed_then_forgotten_with_its_address_and_keys() {
     run(&mut directory, forget(7)).unwrap();
     assert!(directory.account(AccountId::from_u64(7).unwrap()).is_none());
     assert_ne!(directory.account_of_key(CHOSEN).map(AccountId::as_u64), Some(7));
-    // As clusters began, the number was free again with the address.
-    run(&mut directory, reserve(7)).unwrap();
 }
 
 #[test]
 fn the_number_of_a_closed_account_is_never_given_again() {
     let mut directory = founded();
-    let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-    for version in 2..=crate::version::FOUND_ENTITIES {
-        let command = Some(Command::RaiseVersion(RaiseVersion { version }));
-        let caller = Some(system.clone());
-        directory.apply(7, 7, &Envelope { caller, command, ..Envelope::default() });
-    }
     let id = AccountId::from_u64(7).unwrap();
     for command in [reserve(7), reserve_key(7, CHOSEN), activate(7)] {
         run(&mut directory, command).unwrap();
@@ -560,9 +552,6 @@ fn a_version_is_raised_step_by_step_and_by_the_cluster_alone() {
     let announce = AnnounceNode { node: 2, apply_version_max: 2, sealing_keys: vec![7] };
     run(&mut directory, Command::AnnounceNode(announce.clone())).unwrap();
     let known = directory.node(2).unwrap().apply_version_max;
-    assert!(directory.node(2).unwrap().sealing_keys.is_empty(), "not every voter knows it yet");
-    assert_eq!(as_system(&mut directory, 3), (3, None));
-    run(&mut directory, Command::AnnounceNode(announce.clone())).unwrap();
     run(
         &mut directory,
         Command::RegisterNode(RegisterNode { node: Some(node(2, "home")), new: false }),

@@ -11,7 +11,6 @@ use crate::{
     record::{FormerVoter, Placement, SigningKey},
     region::{CLOCK_SKEW_MAX_MILLIS, SESSION_MILLIS_MAX},
     rejection::Rejection,
-    version::VOTERS_SPEAK,
 };
 
 /// Bytes of a public key of Ed25519.
@@ -76,14 +75,10 @@ impl DirectoryState {
 
     /// The former voters after `nodes` have stopped to vote at `time`.
     pub(super) fn retired(
-        &self,
         before: &[FormerVoter],
         nodes: impl Iterator<Item = u64>,
         time: u64,
     ) -> Vec<FormerVoter> {
-        if self.version() < VOTERS_SPEAK {
-            return Vec::new();
-        }
         let mut former: Vec<_> = nodes.map(|node| FormerVoter { node, until: time }).collect();
         former.extend(before.iter().filter(|f| time <= f.last_expiry()));
         former.sort_by_key(|f| (f.node, core::cmp::Reverse(f.until)));
@@ -148,9 +143,7 @@ impl DirectoryState {
         c: &SetIssuing,
         changes: &mut Changes,
     ) -> Result<Reply, Rejection> {
-        // Voters of older builds don't see these two members.
-        let is_known = self.version() >= VOTERS_SPEAK;
-        let (everywhere, distrusted) = (c.everywhere && is_known, c.distrust && is_known);
+        let (everywhere, distrusted) = (c.everywhere, c.distrust);
         let mut keys: Vec<_> = self.signing_keys_of(c.node).cloned().collect();
         if keys.is_empty() {
             if !distrusted || (self.node(c.node).is_none() && self.departed(c.node).is_none()) {

@@ -6,7 +6,6 @@ use crate::{
     AccountState, Key, Rejection, Reply,
     apply::{Answer, Step},
     record::RaisedQuota,
-    version::{LARGE_ACCOUNTS, RAISED_QUOTAS},
 };
 
 /// A row of AWS's table of adjustable quotas ("IAM and AWS STS quotas", 2026).
@@ -117,18 +116,11 @@ impl AccountState {
 
 impl Step<'_> {
     pub(crate) fn set_quota(&mut self, c: &SetQuota) -> Answer {
-        if self.version < RAISED_QUOTAS {
-            return Err(Rejection::invalid("Quotas can be set once every voter is upgraded."));
-        }
         let Quota { name, default, max } = Quota::named(&c.name)?;
         let value = c.value as usize;
         if !(default..=max).contains(&value) {
             let message = format!("The quota {name} must be between {default} and {max}.");
             return Err(Rejection::invalid(message));
-        }
-        let is_beyond_aws = name == Quota::USERS.name || name == Quota::GROUPS.name && value > 500;
-        if is_beyond_aws && self.version < LARGE_ACCOUNTS {
-            return Err(Rejection::invalid("This quota can be set once every voter is upgraded."));
         }
         let missing = || Rejection::no_such("account", &self.account.id().to_string());
         let mut account = self.account.account().ok_or_else(missing)?.clone();

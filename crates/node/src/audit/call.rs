@@ -26,10 +26,7 @@ use tidegate_audit::{
 };
 use tidegate_authn::merkle;
 use tidegate_consensus::ENTRY_MAX;
-use tidegate_model::{
-    AccountState, Command, Envelope,
-    version::{HELD_EVENTS, PACKED_EVENTS, PHRASED_EVENTS},
-};
+use tidegate_model::{AccountState, Command, Envelope};
 use tidegate_proto::peer::v1::Arrival;
 use tidegate_query::{Code, Refusal};
 use tidegate_replica::GroupId;
@@ -41,7 +38,7 @@ use super::{
     facts::{self, Named},
     now, operator, pending, unrecorded,
 };
-use crate::{carrying, core::Core, dial::PeerIdentity, operations, upgrade};
+use crate::{carrying, core::Core, dial::PeerIdentity, operations};
 
 /// The header of an answer that names its event.
 static EVENT_ID: HeaderName = HeaderName::from_static("x-tidegate-event-id");
@@ -186,7 +183,7 @@ pub(crate) fn answered_elsewhere() {
 /// `DiskFull`: this node can't write records.
 pub(crate) fn entry(
     core: &Core,
-    group: GroupId,
+    _group: GroupId,
     envelope: &Envelope,
 ) -> Result<Bytes, ServiceError> {
     let mut bytes = Vec::with_capacity(envelope.encoded_len() + USUAL_PACKED_BYTES);
@@ -214,15 +211,9 @@ pub(crate) fn entry(
         let event = draft.event.fitted(room);
         draft.is_ordered = event.is_some();
         let Some(event) = event else { return };
-        let form = match upgrade::version_of(&core.views.load(), group) {
-            HELD_EVENTS.. => Form::Labeled,
-            PHRASED_EVENTS => Form::Phrased,
-            PACKED_EVENTS => Form::Packed,
-            _ => Form::Plain,
-        };
         let id_term = id_term(draft.payer.account, draft.event.id());
         let carried = Carried { event: &event, id_term, node: core.me.0 };
-        carried.append_to(&mut bytes, Envelope::AUDIT_TAG, form);
+        carried.append_to(&mut bytes, Envelope::AUDIT_TAG, Form::Labeled);
     });
     Ok(bytes.into())
 }

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use prost::Message as _;
 use tidegate_audit::{Event, Held, Kind, Pending, PendingRow, PendingRows, Sketch};
 use tidegate_consensus::{ENTRY_MAX, held_payload, hold_key, holds_prefix};
-use tidegate_model::{Envelope, Outcome, command::OutcomeResult, version::HELD_EVENTS};
+use tidegate_model::{Envelope, Outcome, command::OutcomeResult};
 use tidegate_policy::AccountId;
 use tidegate_query::Refusal;
 use tidegate_replica::{GroupId, NodeId};
@@ -76,8 +76,8 @@ pub(crate) struct Applying {
 }
 
 impl Applying {
-    pub(crate) fn of(group: GroupId, version: u32) -> Self {
-        let held = (version >= HELD_EVENTS).then(Held::default);
+    pub(crate) fn of(group: GroupId) -> Self {
+        let held = Some(Held::default());
         Self { group, held, copies: PendingRows::default(), last: None }
     }
 

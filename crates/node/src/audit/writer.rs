@@ -14,7 +14,6 @@ use tidegate_audit::{
     Attribute, Block, Contents, Event, Filter, Glance, Kind, Opened, Unsealed,
     alarms::{NEW_NETWORK, Rule, network},
 };
-use tidegate_model::version::{HELD_EVENTS, LISTS_OF_TERMS, RUNS_OF_IDS};
 use tidegate_policy::AccountId;
 
 use super::{DAY_MILLIS, now, operator, pending, raise, report};
@@ -226,12 +225,7 @@ impl Writer {
                 archive.expire(ago(settings.search_days), ago(settings.keep_days))?;
             archive.append(&[], &[(AGE.to_owned(), self.age.to_be_bytes().to_vec())], 0)?;
         }
-        archive.raise(match core.views.load().directory.version() {
-            LISTS_OF_TERMS.. => Format::Lists,
-            RUNS_OF_IDS => Format::Runs,
-            HELD_EVENTS => Format::Buckets,
-            _ => Format::Rows,
-        })?;
+        archive.raise(Format::Lists)?;
         let is_low = core.trail.backlog.lock().is_low;
         if (core::mem::take(&mut self.has_summarized) || is_due) && !is_low {
             self.has_summarized = archive.summarize()?;

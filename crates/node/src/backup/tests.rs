@@ -63,3 +63,15 @@ fn parts_of_two_clusters_or_of_one_group_are_no_backup() {
         assert!(matches!(Backup::read(&*both, &key()), Err(BackupError::Mixed(_))));
     }
 }
+
+#[test]
+fn a_backup_in_another_format_is_rejected() {
+    let read = |first_line: &str| {
+        let file = [first_line.as_bytes(), &file(1, "one")[MAGIC.len()..]].concat();
+        Backup::read(&*file, &key()).unwrap_err()
+    };
+    assert!(matches!(read("tidegate backup 1\n"), BackupError::ObsoleteFormat));
+    assert!(matches!(read("tidegate backup 3\n"), BackupError::NewerFormat));
+    assert!(matches!(read("tidegate backup 10\n"), BackupError::NewerFormat));
+    assert!(matches!(read("something else entirely\n"), BackupError::Foreign));
+}

@@ -40,6 +40,13 @@ pub struct Audit {
     pub sinks: Vec<Sink>,
 }
 
+impl Audit {
+    /// Returns the directory of a node's audit log, if it is not the data directory.
+    pub(crate) fn directory_of(&self, node: u64) -> Option<PathBuf> {
+        self.folder.as_ref().map(|folder| folder.join(format!("n{node}")))
+    }
+}
+
 impl Default for Audit {
     fn default() -> Self {
         Self {

@@ -7,7 +7,6 @@ use tidegate_audit::{Filter, Found};
 use tidegate_model::{
     Command, ResourceKind,
     resource::{AuditSink, Body, Change, ChangeResource, Resource},
-    version::AUDIT_SINKS,
 };
 use tidegate_policy::UnixMillis;
 use tidegate_proto::audit::v1::{self as pb, audit_service_server::AuditService};
@@ -27,7 +26,7 @@ use crate::{
         sinks,
     },
     core::Core,
-    operations, upgrade,
+    operations,
 };
 
 const LOOKUP: &str = "cloudtrail:LookupEvents";
@@ -270,9 +269,6 @@ impl AuditHandler {
         };
         target.check(!target.secret.is_empty()).map_err(invalid)?;
         sinks::check_allowed(core, &target).map_err(invalid)?;
-        if upgrade::version_of(&core.views.load(), caller.group) < AUDIT_SINKS {
-            return Err(invalid("upgrade all voters to add sinks"));
-        }
         let known = sinks::statuses(core, caller.account).await.map_err(refuse)?;
         if known.iter().any(|(_, status)| status.account == 0 && status.name == target.name) {
             return Err(invalid("a sink of the operator has this name"));

@@ -7,7 +7,6 @@ use tidegate_model::{
     command::{ChangeVoters, RegisterNode, RemoveNode},
     membership::SetIssuing,
     record,
-    version::VOTERS_SPEAK,
 };
 use tidegate_proto::cluster::v1::{
     ChangeVotersRequest, ChangeVotersResponse, ClearLinksRequest, ClearLinksResponse,
@@ -190,16 +189,6 @@ fn roles_trusting_names(core: &Core) -> Vec<String> {
     roles.take(ROLES_MAX).collect()
 }
 
-/// As many policies as are told.
-const POLICIES_MAX: usize = 100;
-
-fn policies_compared_anew(core: &Core) -> Vec<String> {
-    let view = core.views.load();
-    let accounts = view.groups.values().flat_map(GroupState::accounts);
-    let own = accounts.filter(|a| a.account().is_some());
-    own.flat_map(|a| a.policies_compared_anew()).take(POLICIES_MAX).collect()
-}
-
 /// Groups in which this node shall vote, and does not as far as it knows.
 fn learning(core: &Core) -> Vec<u32> {
     let view = core.views.load();
@@ -238,7 +227,6 @@ fn own_health(core: &Core) -> DescribeNodeResponse {
         sealed_secrets: if core.votes_nowhere() { Vec::new() } else { sealed_secrets(core) },
         recovery_key: core.recovery_key.map(hex::encode).unwrap_or_default(),
         roles_trusting_names: roles_trusting_names(core),
-        policies_compared_anew: policies_compared_anew(core),
         forks: forks::describe(core),
         fenced: fenced.iter().map(fenced_account).collect(),
         mended,
@@ -371,9 +359,6 @@ impl ClusterHandler {
         let caller = operator(&self.0, &request, "tidegate:SetIssuing")?;
         let SetIssuingRequest { request_id, id, allowed, everywhere, distrust } =
             request.into_inner();
-        if (everywhere || distrust) && self.0.views.load().directory.version() < VOTERS_SPEAK {
-            return Err(invalid(crate::distrust::TOO_OLD));
-        }
         if distrust {
             check(&caller, "tidegate:RemoveNode", "*").map_err(refuse)?;
         }
@@ -452,7 +437,6 @@ impl ClusterHandler {
             sealed_secrets: Vec::new(),
             recovery_key: String::new(),
             roles_trusting_names: Vec::new(),
-            policies_compared_anew: Vec::new(),
             fenced: Vec::new(),
             forks: Vec::new(),
             mended: 0,

@@ -31,7 +31,7 @@ use super::{
     status::refuse,
     wire,
 };
-use crate::{core::Core, upgrade};
+use crate::core::Core;
 
 /// Serves quarantines.
 #[derive(Clone, Debug)]
@@ -187,14 +187,11 @@ impl QuarantineHandler {
         if account != caller.account {
             caller = confirmed(core, caller, "tidegate:LiftQuarantine").await?;
         }
-        let group = view.group_of(account).map_err(refuse)?;
         let request_id = wire::request_id(core, request.request_id);
-        let logged = crate::operations::logged(&caller, upgrade::version_of(&view, group));
         let envelope = Envelope {
             request_id: crate::operations::remembered_as(&caller, &request_id),
             account: account.as_u64(),
-            context: logged.context,
-            circumstances: logged.circumstances,
+            circumstances: crate::operations::logged(&caller),
             caller: Some(caller.reference),
             command: Some(Command::LiftQuarantine(command)),
             ..Envelope::default()

@@ -10,7 +10,8 @@ use tidegate_model::region::RegionState;
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::View;
 use tidegate_store::{
-    Batch, Committer, Engine, NodeStore, SledEngine, StoreError, Tree, set_aside,
+    Batch, Committer, Engine, NodeStore, SledEngine, StoreError, Tree, check_data_directory,
+    init_data_directory, set_aside,
 };
 
 use super::StartError;
@@ -33,6 +34,11 @@ pub(super) fn open_store(
     if let Some(engine) = platform.engine() {
         let committer = Committer::inline(Arc::clone(&engine));
         return NodeStore::open(engine, committer);
+    }
+    if let Some(audit) = config.audit.directory_of(config.node) {
+        // Neither directory is written unless both have the current format.
+        check_data_directory(&config.data)?;
+        init_data_directory(&audit)?;
     }
     let options = config.store.options();
     let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, options)?);

@@ -3,7 +3,8 @@
 use std::{net::IpAddr, sync::Arc};
 
 use arc_swap::ArcSwapOption;
-use tidegate_model::{Captured, command::caller_kind, needs};
+use bytes::Bytes;
+use tidegate_model::{command::caller_kind, encode_context, needs};
 use tidegate_policy::Context;
 use tidegate_service::{Caller, general_keys};
 
@@ -76,16 +77,14 @@ pub(crate) fn circumstances(
     context
 }
 
-/// The same as a group of this apply version logs them, to authorize a command again. The root user has no
-/// policies that could ask for them.
-pub(crate) fn logged(caller: &Caller, version: u32) -> Captured {
+/// Encodes the caller's request context for the log, where the command is authorized again. The
+/// root user has no policies that could refer to it.
+pub(crate) fn logged(caller: &Caller) -> Bytes {
     if caller.reference.kind == caller_kind::ROOT {
-        return Captured::default();
+        return Bytes::new();
     }
     match &caller.organization {
-        Some(organization) => {
-            Captured::new(&needs::within(caller.context.clone(), organization), version)
-        }
-        None => Captured::new(&caller.context, version),
+        Some(organization) => encode_context(&needs::within(caller.context.clone(), organization)),
+        None => encode_context(&caller.context),
     }
 }

@@ -6,36 +6,16 @@ use tidegate_model::{
     command::caller_kind,
     membership::{Change, Relocation},
     recovery::RecoverGroups,
-    version::CALLS_ARE_CARRIED,
 };
 use tidegate_policy::AccountId;
 use tidegate_replica::{GroupId, NodeId};
 use tonic::Status;
 
-use super::{check_itself, hears, pace, require, standing, votes};
-use crate::{core::Core, upgrade};
+use super::{check_itself, hears, pace, require, votes};
+use crate::core::Core;
 
 /// No command of a node about itself is longer, in bytes.
 const OWN_BYTES: usize = 1_024;
-
-/// True if this node believes a peer about a group's callers.
-fn speaks_for_clients(core: &Core, peer: NodeId, group: GroupId) -> bool {
-    let view = core.views.load();
-    // Only voters of this group and of the directory hold that version back: nobody else opens the older way.
-    // A new store has not heard of the group's version yet, so what its voters announce counts, too.
-    let knows =
-        |node| view.directory.node(node).is_some_and(|n| n.apply_version_max >= CALLS_ARE_CARRIED);
-    let is_raised = |group| {
-        upgrade::version_of(&view, group) >= CALLS_ARE_CARRIED
-            || view.directory.placement(group).is_some_and(|p| p.speakers().all(knows))
-    };
-    if is_raised(group) && is_raised(GroupId::DIRECTORY) {
-        return votes(core, peer, group);
-    }
-    // Voters of older builds bring commands to other groups than theirs.
-    view.directory.placements().any(|p| p.speakers().any(|n| n == peer.0))
-        || standing(core, &view, peer).founder
-}
 
 /// Voters of a group speak for its clients, voters of the directory for the cluster, and each node
 /// for itself.
@@ -72,7 +52,7 @@ pub(super) fn check_speaker(
         }
         Some(Command::RecoverGroups(said)) if is_ordered(core, peer, said) => Ok(()),
         _ if !is_system => require(
-            speaks_for_clients(core, peer, group),
+            votes(core, peer, group),
             "only voters of a group act for its clients: carry the whole call",
         ),
         _ if votes(core, peer, GroupId::DIRECTORY) => Ok(()),

@@ -105,9 +105,6 @@ pub(crate) fn check_frame(core: &Core, view: &View, frame: &Frame) -> Result<(),
     for record in &frame.records {
         match owns(directory, group, &record.key) {
             Some(false) => return refuse(Some(format!("{} has another group's key", record.dot))),
-            // Older builds forgot the numbers of closed accounts, and left their tombstones.
-            None if record.value.is_none()
-                && Key::decode_at(&record.key).is_some_and(|(epoch, _)| epoch == 0) => {}
             None if !places() => return refuse(None),
             _ if is_beyond(core, record) && !places() => return refuse(None),
             _ => {}

@@ -5,12 +5,11 @@ use std::{sync::Arc, time::Duration};
 use tidegate_model::{
     CallerRef, Command, Envelope,
     command::{ImportRegion, caller_kind},
-    version::VOTERS_SPEAK,
 };
 use tidegate_policy::AccountId;
 use tidegate_service::judge;
 
-use crate::{core::Core, upgrade};
+use crate::core::Core;
 
 /// How often a leader looks, beside every change of its view.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
@@ -51,10 +50,7 @@ fn commands(core: &Core, everywhere: bool) -> Vec<Envelope> {
         let account = AccountId::from_u64(number).ok()?;
         let leads = core.group(view.group_of(account).ok()?).is_some_and(|g| g.is_leading());
         let state = leads.then(|| view.account(account).ok()).flatten()?;
-        let mut missing = state.to_import(&view.region, now, AT_ONCE, &judge(&view, state))?;
-        if upgrade::version_of(&view, view.group_of(account).ok()?) < VOTERS_SPEAK {
-            missing.withdrawn.clear();
-        }
+        let missing = state.to_import(&view.region, now, AT_ONCE, &judge(&view, state))?;
         if missing == ImportRegion::default() {
             return None;
         }

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use tidegate_model::{Captured, Command, Envelope, SetQuota, command::caller_kind};
+use tidegate_model::{Command, Envelope, SetQuota, command::caller_kind};
 use tidegate_policy::AccountId;
 use tidegate_service::{
     Caller, Reason, ServiceError, View, account_arn, check_foreign_lift, check_standing,
     is_operator,
 };
 
-use crate::{core::Core, upgrade};
+use crate::core::Core;
 
 /// Refuses a proposal whose caller is contained as this node has it, and a lift whose caller may not. Whom this node does not know it leaves
 /// to apply, but for lifts and quotas: those of another account's operator nobody else looks at.
@@ -44,8 +44,7 @@ pub(crate) fn check(core: &Core, bytes: &Bytes) -> Result<(), ServiceError> {
         return Ok(());
     }
     let unreadable = |_| ServiceError::new(Reason::ValidationError, "the call can't be read");
-    let context =
-        Captured::context(&envelope, upgrade::version_of(&view, group)).map_err(unreadable)?;
+    let context = envelope.context().map_err(unreadable)?;
     let organization = view.organization();
     let state = Arc::clone(state);
     let caller =

@@ -12,14 +12,13 @@ use tidegate_model::{
     AccountState, CallerRef, Command, Envelope,
     command::caller_kind,
     sign_in::{SignIn, SignInStep},
-    version::SIGN_IN,
 };
 use tidegate_policy::{AccountId, Context};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
 use super::{TOKEN, internal, invalid, reply::Reply};
-use crate::{audit, carrying, core::Core, operations, upgrade};
+use crate::{audit, carrying, core::Core, operations};
 
 /// Fields of a form that are read.
 const FIELDS_MAX: usize = 32;
@@ -255,12 +254,6 @@ impl<'a> Request<'a> {
         let (core, view) = (self.core, self.core.views.load());
         let group = AccountId::from_u64(account).ok().and_then(|id| view.group_of(id).ok());
         let group = group.or(view.directory.group_for(account)).unwrap_or(GroupId::DIRECTORY);
-        if upgrade::version_of(&view, group) < SIGN_IN {
-            return Err(ServiceError::new(
-                Reason::NotReady,
-                "People can sign in once all voters are upgraded.",
-            ));
-        }
         if core.group(group).is_none() {
             carrying::want(group);
             return Err(carrying::elsewhere());

@@ -6,7 +6,6 @@ use tidegate_model::{
     Command, Envelope,
     command::{CallerRef, caller_kind},
     membership::AddSigningKey,
-    version::FOUND_ENTITIES,
 };
 use tidegate_replica::GroupId;
 
@@ -57,12 +56,10 @@ async fn known(core: &Core) {
     while !core.vouching.is_known(&core.views.load()) && changes.changed().await.is_ok() {}
 }
 
-/// Waits, as long as the present call may, until this node can sign the sessions that it is about to begin. A cluster in which nobody signs
-/// yet, and which takes sessions without a signature, is not waited for.
+/// Waits, up to the request's deadline, until this node can sign the sessions that it issues.
 pub(crate) async fn settled(core: &Core) {
-    let (key, view) = (&core.vouching.key, core.views.load());
-    let is_signed = view.directory.has_signing_keys() || view.directory.version() >= FOUND_ENTITIES;
-    if key.is_known() || !is_signed {
+    let key = &core.vouching.key;
+    if key.is_known() {
         return;
     }
     if tokio::time::timeout(core.patience(), known(core)).await.is_ok() {

@@ -107,20 +107,6 @@ fn the_policies_of_aws_pass() {
     }
 }
 
-#[test]
-fn what_both_grammars_read_says_the_same() {
-    let mut read = 0;
-    for row in rows() {
-        if let Ok(narrow) = PolicyDocument::parse_narrow(&row.document, row.kind()) {
-            let wide = PolicyDocument::parse(&row.document, row.kind()).unwrap();
-            assert_eq!(narrow.statements(), wide.statements(), "{}", row.document);
-            assert_eq!((narrow.version(), narrow.id()), (wide.version(), wide.id()));
-            read += 1;
-        }
-    }
-    assert!(read > 100, "{read} policies");
-}
-
 /// AWS looks for one kind of mistake in the whole policy. Then it looks for the next kind.
 #[test]
 fn the_first_mistake_is_told_in_the_order_of_aws() {

@@ -220,22 +220,22 @@ fn trap_an_address_of_the_other_family_is_outside_of_nothing() {
 }
 
 #[test]
-fn older_log_entries_are_judged_as_they_were() {
+fn unusual_values_are_compared_as_aws_does() {
     let tags = || Value::Many(vec!["a".to_owned()]);
-    for (operator, wanted, value, now, before) in [
-        ("StringEquals", "a", tags(), Truth::False, Truth::True),
-        ("StringNotEquals", "a", tags(), Truth::False, Truth::False),
-        ("ArnLike", "arn:aws:s3", "arn:aws:s3:::b".into(), Truth::True, Unknown),
-        ("ArnLike", "arn:aws:sns", "arn:aws:s3:::b".into(), Unknown, Unknown),
-        ("ArnNotLike", "*", "arn:aws:s3:::b".into(), Truth::True, Unknown),
-        ("IpAddress", "072.0.0.0/8", "72.1.1.1".into(), Truth::True, Unknown),
-        ("NotIpAddress", "::/0", "72.1.1.1".into(), Unknown, Truth::True),
-        ("StringLike", "?", "😀".into(), Unknown, Truth::True),
-        ("StringLike", "??", "😀".into(), Truth::True, Truth::False),
-        ("StringEquals", "${nope, '}'}", "}".into(), Truth::True, Truth::False),
-        ("StringEquals", "${*, 'x'}", "x".into(), Unknown, Truth::True),
-        ("StringEquals", "${ * }", "*".into(), Truth::True, Truth::False),
-        ("Bool", "${nope}", "false".into(), Truth::True, Unknown),
+    for (operator, wanted, value, expected) in [
+        ("StringEquals", "a", tags(), Truth::False),
+        ("StringNotEquals", "a", tags(), Truth::False),
+        ("ArnLike", "arn:aws:s3", "arn:aws:s3:::b".into(), Truth::True),
+        ("ArnLike", "arn:aws:sns", "arn:aws:s3:::b".into(), Unknown),
+        ("ArnNotLike", "*", "arn:aws:s3:::b".into(), Truth::True),
+        ("IpAddress", "072.0.0.0/8", "72.1.1.1".into(), Truth::True),
+        ("NotIpAddress", "::/0", "72.1.1.1".into(), Unknown),
+        ("StringLike", "?", "😀".into(), Unknown),
+        ("StringLike", "??", "😀".into(), Truth::True),
+        ("StringEquals", "${nope, '}'}", "}".into(), Truth::True),
+        ("StringEquals", "${*, 'x'}", "x".into(), Unknown),
+        ("StringEquals", "${ * }", "*".into(), Truth::True),
+        ("Bool", "${nope}", "false".into(), Truth::True),
     ] {
         let entry = ConditionEntry {
             operator: Operator::parse(operator).unwrap(),
@@ -243,15 +243,12 @@ fn older_log_entries_are_judged_as_they_were() {
             values: vec![wanted.into()],
         };
         let context = Context::default().with("k", value);
-        let before_context = context.clone().judged_as_before();
         let principal =
             Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDA1234567890EXAMPLE");
         let action = Action::parse("s3:GetObject").unwrap();
-        for (context, expected) in [(&context, now), (&before_context, before)] {
-            let request = Request::new(&principal, &action, "*", context);
-            let found = Condition::new(&entry, true).holds(&request);
-            assert_eq!(found, expected, "{operator} {wanted} {context:?}");
-        }
+        let request = Request::new(&principal, &action, "*", &context);
+        let found = Condition::new(&entry, true).holds(&request);
+        assert_eq!(found, expected, "{operator} {wanted} {context:?}");
     }
 }
 

@@ -98,7 +98,7 @@ impl<'a> Rows<'a> {
         };
         for (number, pattern) in (0u32..).zip(resources) {
             // A text that is read in two ways begins alike in both, and what stands behind may differ.
-            let has_grams = statement.resources_before.is_none();
+            let has_grams = statement.strict_resources.is_none();
             let row = (number, pattern);
             self.push(pattern.head(), speaker, &actions, Some(row), has_grams);
         }

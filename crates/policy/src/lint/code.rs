@@ -180,7 +180,7 @@ codes! {
         InvalidUserReference "INVALID_USER_REFERENCE" "A principal that is a user's unique id: what is left of a user that was deleted.",
         WildcardWithoutLikeOperator "WILDCARD_WITHOUT_LIKE_OPERATOR" "`*` or `?` in a value of an operator that knows no wildcards.",
         ForAnyValueWithSingleValuedKey "FORANYVALUE_WITH_SINGLE_VALUED_KEY" "`ForAnyValue` on a key of one value, where it does nothing.",
-        UnusualComparison "UNUSUAL_COMPARISON" "A value that few read as AWS does, and builds before apply version 5 did not: a pattern with fewer parts than an ARN, or a variable with a quote, a brace or an escape in it.",
+        UnusualComparison "UNUSUAL_COMPARISON" "A value that few read as AWS does: a pattern with fewer parts than an ARN, or a variable with a quote, a brace or an escape in it.",
         TypeMismatch "TYPE_MISMATCH" "An operator of another type than the values of its key have.",
         TypeMismatchBoolean "TYPE_MISMATCH_BOOLEAN" "A value of `Bool` or `Null` that is neither `true` nor `false`: it keeps an allow from applying, but no deny.",
         TypeMismatchDate "TYPE_MISMATCH_DATE" "A value of a date operator that is no date: it keeps an allow from applying, but no deny.",

@@ -29,7 +29,7 @@ pub(super) fn check(view: &View<'_>, notes: &mut Notes) {
         unusual(condition, view, notes);
     }
     for resource in &view.resources {
-        if Template::before(resource.text, view.version == Version::V2012).is_some() {
+        if Template::strict(resource.text, view.version == Version::V2012).is_some() {
             notes.add(LintCode::UnusualComparison, resource.span, resource.text);
         }
     }
@@ -100,14 +100,14 @@ fn like(operator: Operator) -> Option<String> {
     (operator.comparison == Comparison::StringEquals).then_some(like)
 }
 
-/// Notes the values that were compared otherwise before AWS was measured, and that no other code names.
+/// Notes the values that AWS reads in a surprising way, and that no other code names.
 fn unusual(condition: &ConditionText<'_>, view: &View<'_>, notes: &mut Notes) {
     let operator = condition.entry.operator;
     let variables = operator.takes_variables() && view.version == Version::V2012;
     for value in &condition.values {
         let short = operator.comparison == Comparison::ArnLike
             && Template::new(value.text, variables).is_short_arn();
-        if short || Template::before(value.text, variables).is_some() {
+        if short || Template::strict(value.text, variables).is_some() {
             notes.add(LintCode::UnusualComparison, value.span, value.text);
         }
     }

@@ -39,7 +39,7 @@ pub(super) fn principals(
         for item in member.one_or_many() {
             let text = match item.value() {
                 // AWS takes an account that is written as a number.
-                Json::Number(digits) if grammar.wide && member.key() == "AWS" => digits,
+                Json::Number(digits) if member.key() == "AWS" => digits,
                 _ => string(item, expected)?,
             };
             if !names_a_principal(member.key(), text) {

@@ -17,7 +17,7 @@ pub(super) fn resources(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Box
     let is_list = matches!(at.value(), Json::Array);
     for item in items {
         // AWS passes over a `null` in the list.
-        if grammar.wide && is_list && matches!(item.value(), Json::Null) {
+        if is_list && matches!(item.value(), Json::Null) {
             continue;
         }
         let text = string(item, expected)?;
@@ -26,7 +26,7 @@ pub(super) fn resources(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Box
         let arn = text.starts_with("arn:")
             && (text.matches(':').count() >= COLONS
                 || text.ends_with('*')
-                || grammar.wide && names_a_service(text));
+                || names_a_service(text));
         if !only_stars && !arn {
             let code = if text.starts_with("arn:") {
                 LintCode::MissingArnField
@@ -36,7 +36,7 @@ pub(super) fn resources(at: Located<'_, '_>, grammar: Grammar) -> Result<Vec<Box
             return wrong(code, item.span(), expected, format!("`{text}`"));
         }
         let variables = grammar.version == Version::V2012 && text.contains('$');
-        if variables && !variables_stand_where_they_may(text, grammar.wide) {
+        if variables && !variables_stand_where_they_may(text) {
             return wrong(
                 LintCode::VariableUnsupportedInElement,
                 item.span(),
@@ -76,13 +76,13 @@ pub(super) fn complete(resources: &mut ResourceBlock, effect: StatementEffect) {
 /// stand there: a policy of AWS's own, `AmazonTimestreamInfluxDBServiceRolePolicy`, has
 /// `arn:*:kms:*:${aws:PrincipalAccount}:key/*`, whatever that page says. AWS also fills in a
 /// variable that stands for the region.
-fn variables_stand_where_they_may(resource: &str, wide: bool) -> bool {
+fn variables_stand_where_they_may(resource: &str) -> bool {
     let (mut colons, mut rest) = (0, resource);
     while let Some((before, behind)) = rest.split_once("${") {
         colons += before.bytes().filter(|b| *b == b':').count();
         let (key, after) = behind.split_once('}').unwrap_or((behind, ""));
         let known = ["aws:PrincipalAccount", "aws:ResourceAccount"];
-        let is_region = wide && colons == 3;
+        let is_region = colons == 3;
         if colons < COLONS
             && !is_region
             && !known.iter().any(|known| known.eq_ignore_ascii_case(key))

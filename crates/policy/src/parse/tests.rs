@@ -454,8 +454,8 @@ fn trap_groups_are_no_principals() {
     );
 }
 
-/// Policies that AWS takes and the first builds refused: kind and statement, or the whole policy.
-const WIDER: [(PolicyKind, &str); 13] = [
+/// Unusual policies that AWS accepts: kind and statement, or the whole policy.
+const UNUSUAL: [(PolicyKind, &str); 13] = [
     (
         PolicyKind::Identity,
         r#"{"Id":"x","Statement":{"Effect":"Deny","Action":"*","Resource":"*"}}"#,
@@ -493,12 +493,11 @@ const WIDER: [(PolicyKind, &str); 13] = [
 ];
 
 #[test]
-fn what_the_first_builds_refused_is_read_only_by_the_wide_grammar() {
-    for (kind, text) in WIDER {
+fn unusual_policies_that_aws_accepts_are_parsed() {
+    for (kind, text) in UNUSUAL {
         let whole = format!(r#"{{"Version":"2012-10-17","Statement":{text}}}"#);
         let text = if text.contains("Statement") { text } else { &whole };
         check(kind, text, "ok");
-        assert!(PolicyDocument::parse_narrow(text, kind).is_err(), "{text}");
     }
 }
 

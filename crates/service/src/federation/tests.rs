@@ -101,7 +101,7 @@ fn ask(
         context: Context::default(),
     };
     change(&mut request);
-    let key = ClusterKey::new(1, &[7; 32]).unwrap();
+    let key = crate::sts::tests::key();
     let mut entropy = |bytes: &mut [u8]| bytes.fill(3);
     assume_federated(&view(trust), vouched, &request, NOW, &mut entropy, &key)
 }
@@ -121,7 +121,7 @@ fn a_trusted_subject_gets_a_session_that_remembers_who_vouched() {
     // The session keeps what says who it is, not everything that the provider said.
     let kept: Vec<&str> = federation.keys.iter().map(|k| &*k.key).collect();
     assert_eq!(kept, ["idp.example.com:aud", "idp.example.com:sub"]);
-    let key = ClusterKey::new(1, &[7; 32]).unwrap();
+    let key = crate::sts::tests::key();
     assert_eq!(Session::open(&key, &assumed.token, NOW.0).unwrap(), assumed.session);
 }
 

@@ -4,13 +4,10 @@ use tidegate_authn::{
     ClusterKey, Secret, Session, SessionAttributes, SessionFederation, SessionKind,
 };
 use tidegate_model::ids;
-use tidegate_model::version::{FOUND_ENTITIES, WIDE_POLICIES};
 use tidegate_policy::{AccountId, PolicyDocument, PolicyKind, aws, aws_managed};
 
 use crate::{
-    Reason, ServiceError, View,
-    authenticate::{counts_everywhere, needs_no_signature},
-    sts::SESSION_SECONDS_MIN,
+    Reason, ServiceError, View, authenticate::counts_everywhere, sts::SESSION_SECONDS_MIN,
 };
 
 /// A session that is to be made.
@@ -57,7 +54,7 @@ pub(crate) fn issue(
     entropy: &mut dyn FnMut(&mut [u8]),
     key: &ClusterKey,
 ) -> Result<Issued, ServiceError> {
-    if !key.issues() && !needs_no_signature(view, order.issued, order.expires) {
+    if !key.issues() {
         let message = "this node can't begin sessions yet: the cluster does not know its signing key; try again, or ask another node";
         return Err(ServiceError::new(Reason::NotReady, message));
     }
@@ -82,7 +79,7 @@ pub(crate) fn issue(
         secret: Secret::new(secret),
         issued,
         expires: order.expires,
-        policies: order.policies.map(|all| known_to_all(view, all)),
+        policies: order.policies,
         lineage: order.lineage,
         attributes: SessionAttributes { ahead: issued - begun, ..order.attributes },
         federation: order.federation,
@@ -99,32 +96,11 @@ pub(crate) fn issue(
     Ok(Issued { session, token })
 }
 
-/// True if every group has this apply version or a later one.
-fn is_known_to_all(view: &View, version: u32) -> bool {
-    view.directory.version() >= version
-        && view.groups.values().all(|group| group.version() >= version)
-}
-
-/// Session policies as every node of the cluster reads them: older builds know no policy by its ARN.
-fn known_to_all(view: &View, policies: Vec<String>) -> Vec<String> {
-    let is_new = is_known_to_all(view, FOUND_ENTITIES);
-    let written = |text: String| match aws_managed::find(&text) {
-        Some(policy) if !is_new => policy.document.to_string(),
-        _ => text,
-    };
-    policies.into_iter().map(written).collect()
-}
-
-/// Refuses session policies that AWS refuses, and those that a voter of an older build can't read.
-pub(crate) fn check_policies(view: &View, policies: &[String]) -> Result<(), ServiceError> {
-    let parse = if is_known_to_all(view, WIDE_POLICIES) {
-        PolicyDocument::parse
-    } else {
-        PolicyDocument::parse_narrow
-    };
+/// Rejects session policies that AWS rejects.
+pub(crate) fn check_policies(policies: &[String]) -> Result<(), ServiceError> {
     for text in policies.iter().filter(|text| aws_managed::find(text).is_none()) {
         aws::check(text, PolicyKind::Session)
-            .and_then(|()| parse(text, PolicyKind::Session))
+            .and_then(|()| PolicyDocument::parse(text, PolicyKind::Session))
             .map_err(|e| ServiceError::new(Reason::MalformedPolicyDocument, e.to_string()))?;
     }
     Ok(())
@@ -134,29 +110,12 @@ pub(crate) fn check_policies(view: &View, policies: &[String]) -> Result<(), Ser
 mod tests {
     use std::sync::Arc;
 
-    use prost::Message;
     use tidegate_authn::NodeKey;
-    use tidegate_model::{
-        Key,
-        record::{Node, SigningKey},
-    };
-    use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
     use super::*;
 
     const NOW: u64 = 1_795_467_600_000;
     const HOUR: u64 = 3_600_000;
-
-    fn know(view: &mut View, sequence: u64, key: &Key, value: &impl Message) {
-        let origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
-        let record = Record {
-            key: key.encode(),
-            value: Some(value.encode_to_vec().into()),
-            stamp: Stamp { epoch: 0, revision: sequence },
-            dot: Dot { origin, sequence },
-        };
-        view.directory.absorb(&record).unwrap();
-    }
 
     fn order() -> Order {
         Order {
@@ -179,14 +138,7 @@ mod tests {
         let mine = Arc::new(NodeKey::from_seed(&[7; 32]).unwrap());
         let key = ClusterKey::new(1, &[7; 32]).unwrap().issuing_as(2, Arc::clone(&mine));
         let begin = |view: &View| issue(view, order(), &mut |bytes| bytes.fill(9), &key);
-        let mut view = View::default();
-        assert!(begin(&view).is_ok(), "nobody signs yet");
-
-        know(&mut view, 1, &Key::Node(1), &Node { id: 1, ..Node::default() });
-        let other = |registered| SigningKey { node: 1, registered, ..SigningKey::default() };
-        know(&mut view, 2, &Key::SigningKey(1, 0), &other(NOW - 1_000));
-        assert!(begin(&view).is_ok(), "others sign since a moment ago");
-        know(&mut view, 3, &Key::SigningKey(1, 0), &other(NOW - HOUR));
+        let view = View::default();
         assert_eq!(begin(&view).unwrap_err().reason, Reason::NotReady);
 
         mine.is_known_now();

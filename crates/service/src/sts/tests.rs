@@ -1,6 +1,6 @@
 //! Sessions as their callers meet them: who gets one, what it is, and what it may do.
 
-use tidegate_authn::ClusterKey;
+use tidegate_authn::{ClusterKey, NodeKey};
 use tidegate_model::{
     CallerRef, Command, Envelope, GroupState, Key,
     command::{CreateAccessKey, CreateRole, CreateUser, InitAccount, PutInline},
@@ -23,8 +23,11 @@ const NOW: UnixMillis = UnixMillis(1_795_467_600_000);
 const ROLE: &str = "arn:aws:iam::123456789012:role/team/worker";
 const TRUSTED: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":["sts:AssumeRole","sts:TagSession","sts:SetSourceIdentity"]}}"#;
 
-fn key() -> ClusterKey {
-    ClusterKey::new(1, &[7; 32]).unwrap()
+/// The cluster key as held by node 1, whose signing key is registered.
+pub(crate) fn key() -> ClusterKey {
+    let node_key = NodeKey::from_seed(&[7; 32]).unwrap();
+    node_key.is_known_now();
+    ClusterKey::new(1, &[7; 32]).unwrap().issuing_as(1, Arc::new(node_key))
 }
 
 fn tag(key: &str, value: &str) -> Tag {

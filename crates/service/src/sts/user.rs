@@ -122,7 +122,7 @@ pub fn get_federation_token(
     if !request.tags.is_empty() {
         check(&caller, "sts:TagSession", &resource)?;
     }
-    check_policies(view, &request.policies)?;
+    check_policies(&request.policies)?;
     let mut order = order(view, &caller, SessionKind::Federated, request.duration_seconds, now)?;
     order.attributes = attributes::attributes(&caller.reference, &request.tags, &[], "")?;
     name.clone_into(&mut order.name);

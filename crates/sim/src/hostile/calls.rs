@@ -276,7 +276,7 @@ impl Adversary {
             _ => {
                 let (frames, readmit) =
                     self.draw(|m| (vec![m.push().encode()], m.random.random_bool(0.02)));
-                let request = pb::ComeBackRequest { node, frames, readmit, learns: true };
+                let request = pb::ComeBackRequest { node, frames, readmit };
                 ("ComeBack", door.come_back(request).await.is_ok() && node != me)
             }
         }

@@ -86,6 +86,7 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failu
         None => {}
     }
     let layout = Layout::at(&args.data);
+    layout.check_format()?;
     if let Some(node) = &args.add_node {
         let (number, region) =
             node.split_once(':').ok_or("--add-node takes NUMBER:REGION, such as 6:us-east-1")?;
@@ -122,15 +123,9 @@ async fn serve(args: &Args, place: &Place) -> Result<(), Failure> {
         + &next::console(&profile, &cluster.layout().root_password()?);
     let cluster = Arc::new(Mutex::new(cluster));
     let (stop, mut stopped) = watch::channel(false);
-    let admin = profile.admin.clone();
+    let admin = profile.admin.clone().ok_or("the profile has no `admin` section")?;
     let served = admin::Served { cluster: Arc::clone(&cluster), profile, stop };
-    // A layout that an older build made has no such endpoint.
-    let orders = async {
-        match &admin {
-            Some(admin) => admin::serve(served, admin).await,
-            None => core::future::pending().await,
-        }
-    };
+    let orders = admin::serve(served, &admin);
     tokio::pin!(orders);
     eprint!("{text}");
     if args.print_ready {

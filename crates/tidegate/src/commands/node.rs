@@ -7,7 +7,7 @@ use std::{
 };
 
 use rustix::fs::Mode;
-use tidegate_node::{Node, config::NodeConfig, platform::TokioPlatform};
+use tidegate_node::{Node, check_data_directory, config::NodeConfig, platform::TokioPlatform};
 
 use super::{Failure, Globals, join::join, output::print, report::Usage, settings, telemetry};
 
@@ -57,6 +57,11 @@ fn read(file: Option<&Path>, set: &[String]) -> Result<NodeConfig, Failure> {
     let settings = settings::merged(&file, std::env::vars(), set)?;
     if settings.trim().is_empty() {
         return Err(Usage("a node needs settings: name their file with --config".to_owned()).into());
+    }
+    // The settings of an incompatible build may be invalid too: report its data first.
+    let table = settings.parse::<toml::Table>().unwrap_or_default();
+    if let Some(data) = table.get("data").and_then(toml::Value::as_str) {
+        check_data_directory(Path::new(data))?;
     }
     Ok(NodeConfig::from_toml(&settings)?)
 }
@@ -114,5 +119,21 @@ fn replace_process() -> std::io::Error {
     match std::env::current_exe() {
         Ok(program) => std::process::Command::new(program).args(std::env::args_os().skip(1)).exec(),
         Err(error) => error,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn obsolete_data_is_reported_before_obsolete_settings() {
+        let directory = tempfile::tempdir().unwrap();
+        std::fs::write(directory.path().join("db"), "data").unwrap();
+        let file = directory.path().join("node.toml");
+        let data = directory.path().display();
+        std::fs::write(&file, format!("data = '{data}'\n[raft]\napply_version_max = 10")).unwrap();
+        let error = settings_of(&file).unwrap_err().to_string();
+        assert!(error.contains("no longer supported"), "{error}");
     }
 }

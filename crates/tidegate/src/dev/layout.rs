@@ -56,6 +56,9 @@ pub(crate) enum LayoutError {
         /// Why.
         source: tidegate_node::config::ConfigError,
     },
+    /// A node's data directory has another format.
+    #[error(transparent)]
+    Format(#[from] tidegate_node::StoreError),
     /// Addresses that differ from those of the cluster that is there.
     #[error(
         "`{path}` holds a cluster whose first node listens on {there}, not on {asked}: leave the \
@@ -228,6 +231,17 @@ impl Layout {
     /// Whether a cluster was laid out here before.
     pub(crate) fn exists(&self) -> bool {
         self.profile_path().exists()
+    }
+
+    /// Rejects a cluster that an incompatible build created here. Writes nothing.
+    pub(crate) fn check_format(&self) -> Result<(), LayoutError> {
+        for node in Self::nodes() {
+            tidegate_node::check_data_directory(&self.folder.join(format!("n{node}/store")))?;
+        }
+        if self.exists() {
+            self.config(1)?;
+        }
+        Ok(())
     }
 
     /// Where the profile stands.
@@ -441,8 +455,7 @@ fn node_config(
         },
         cluster_key: folder.join("cluster.key"),
         sealing_key: None,
-        // Folders of older builds have none.
-        recovery_key: Some(folder.join(RECOVERY_KEY)).filter(|path| path.exists()),
+        recovery_key: Some(folder.join(RECOVERY_KEY)),
         peers: peers.iter().filter(|p| p.node != me.node).cloned().collect(),
         founding,
         store: Store::default(),
@@ -456,5 +469,22 @@ fn node_config(
         console: Console { url: format!("http://localhost:{}", ports[4]), ..Console::default() },
         relearn: false,
         distrust: None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_cluster_with_any_obsolete_store_is_rejected() {
+        let folder = tempfile::tempdir().unwrap();
+        let layout = Layout::at(folder.path());
+        layout.check_format().unwrap();
+        let store = layout.folder.join("n5/store");
+        fs::create_dir_all(&store).unwrap();
+        fs::write(store.join("db"), "data").unwrap();
+        let error = layout.check_format().unwrap_err().to_string();
+        assert!(error.contains("n5/store") && error.contains("no longer supported"), "{error}");
     }
 }

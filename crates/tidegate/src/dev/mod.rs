@@ -104,7 +104,7 @@ impl DevCluster {
         let ready = async {
             for node in &self.nodes {
                 node.ready().await;
-                node.upgraded().await;
+                node.bootstrapped(&Layout::nodes()).await;
             }
         };
         tokio::time::timeout(READY_MAX, ready).await.map_err(|_| DevError::NotReady)?;

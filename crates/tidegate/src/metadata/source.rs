@@ -134,9 +134,7 @@ impl Source {
         loop {
             let pause = match self.fetch().await {
                 Ok(answer) => {
-                    // Nodes of older builds name no duration.
-                    let given = Duration::from_secs(answer.duration_seconds.into());
-                    let lasts = if given.is_zero() { self.duration } else { given };
+                    let lasts = Duration::from_secs(answer.duration_seconds.into());
                     let workload = workload(answer, lasts);
                     tracing::info!(
                         key = workload.access_key_id,

@@ -1,9 +1,10 @@
-//! Two builds in one cluster: nodes are upgraded one by one while clients write, the states stay the same everywhere, and what only the
-//! later build writes is written once every voter is of it.
+//! A rolling upgrade to the test-only apply version. `raft.apply_version_max` makes one binary act
+//! as the older or the newer build.
 
 use std::collections::BTreeSet;
 
 use tidegate_client::Client;
+use tidegate_model::version::{APPLY_VERSION, TEST_VERSION, TEST_VERSION_PREFIX};
 use tidegate_proto::{
     cluster::v1::{DescribeClusterRequest, DescribeClusterResponse},
     iam::v1::{GetUserRequest, GetUserResponse, UpdateUserRequest, UpdateUserResponse},
@@ -11,6 +12,7 @@ use tidegate_proto::{
 
 use crate::harness::{Cluster, NODES, call, create, eventually, users};
 
+const OPERATOR: &str = "000000000001";
 const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
 const GET_USER: &str = "/tidegate.iam.v1.IamService/GetUser";
 const UPDATE_USER: &str = "/tidegate.iam.v1.IamService/UpdateUser";
@@ -28,22 +30,20 @@ async fn author(client: &Client, name: &str) -> String {
     user.user.unwrap().created_by
 }
 
-fn builds(cluster: &Cluster, node: u64, version: i64) {
+fn set_version(cluster: &Cluster, node: u64, version: u32) {
     cluster.configure(node, |settings| {
-        settings["raft"]["apply_version_max"] = version.into();
+        settings["raft"]["apply_version_max"] = i64::from(version).into();
     });
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nodes_are_upgraded_one_by_one_and_no_version_is_used_before_all_voters_know_it() {
+#[ignore = "integration tier"]
+async fn a_version_is_raised_only_once_every_voter_supports_it() {
     let mut cluster = Cluster::laid_out().await;
-    for node in NODES {
-        builds(&cluster, node, 1);
-    }
     cluster.start_all().await;
     let mut made = BTreeSet::new();
     for (n, node) in [4, 2, 1].into_iter().enumerate() {
-        builds(&cluster, node, 2);
+        set_version(&cluster, node, TEST_VERSION);
         cluster.kill_nine(node);
         cluster.start(node);
         cluster.serves(node).await;
@@ -56,23 +56,27 @@ async fn nodes_are_upgraded_one_by_one_and_no_version_is_used_before_all_voters_
     }
     cluster.agree(&NODES).await;
     let home = cluster.client(1).await;
-    assert_eq!(versions(&home).await, BTreeSet::from([1]), "one voter is of the older build");
-    assert_eq!(author(&home, "mixed2").await, "", "nothing is written that it does not know");
+    assert_eq!(
+        versions(&home).await,
+        BTreeSet::from([APPLY_VERSION]),
+        "one voter is of the older build"
+    );
+    assert_eq!(author(&home, "mixed2").await, OPERATOR, "the old rules still apply");
 
-    builds(&cluster, 3, 2);
+    set_version(&cluster, 3, TEST_VERSION);
     cluster.kill_nine(3);
     cluster.start(3);
     cluster.serves(3).await;
     eventually("every group is applied by the later version", async || {
-        versions(&home).await == BTreeSet::from([2])
+        versions(&home).await == BTreeSet::from([TEST_VERSION])
     })
     .await;
     // The node that is asked may not lead the group: it has the user a moment later.
     let new = create(&home, "new").await.unwrap();
     home.saw(&new.metadata.unwrap().token);
     made.insert("new".to_owned());
-    assert_eq!(author(&home, "new").await, "000000000001");
-    // Who was made before stays as he was, whoever changes him.
+    assert_eq!(author(&home, "new").await, format!("{TEST_VERSION_PREFIX}{OPERATOR}"));
+    // Updating an existing user keeps what the old version wrote.
     let message = UpdateUserRequest {
         user_name: "mixed0".to_owned(),
         new_path: "/moved/".to_owned(),
@@ -80,12 +84,12 @@ async fn nodes_are_upgraded_one_by_one_and_no_version_is_used_before_all_voters_
     };
     let moved: UpdateUserResponse = call(&home, UPDATE_USER, message).await.unwrap();
     home.saw(&moved.metadata.unwrap().token);
-    assert_eq!(author(&home, "mixed0").await, "");
+    assert_eq!(author(&home, "mixed0").await, OPERATOR);
 
     // A reader of the older build goes on, with the same state; a voter of it is refused.
     cluster.agree(&NODES).await;
     assert!(users(&cluster.client(5).await, None).await.unwrap().is_superset(&made));
-    builds(&cluster, 3, 1);
+    set_version(&cluster, 3, APPLY_VERSION);
     cluster.kill_nine(3);
     cluster.start(3);
     assert!(!cluster.serves_unless_it_ends(3).await, "it would apply what it does not know");

@@ -1,6 +1,6 @@
 //! What users hold, roles of services, reports, settings, and tags that policies see.
 
-use tidegate_policy::{AccountId, Context};
+use tidegate_policy::AccountId;
 
 use super::*;
 use crate::{
@@ -268,22 +268,11 @@ fn policies_see_the_tags_of_what_a_call_is_about() {
     let kind = ResourceKind::ServerCertificate;
     world.root(change("site", kind, Change::Create(certificate))).unwrap();
     let found = account(&world);
-    let context = Context::default().with("aws:SourceIp", "10.0.0.1");
-    let arn = "arn:aws:iam::123456789012:server-certificate/web/site";
-    let seen = found.with_tags_of(arn, &context);
-    for key in ["aws:ResourceTag/team", "iam:ResourceTag/team"] {
-        assert_eq!(
-            seen.get(key).map(tidegate_policy::Value::as_slice),
-            Some(&["red".to_owned()][..])
-        );
-    }
-    assert!(seen.get("aws:SourceIp").is_some());
-    for other in [
-        "arn:aws:iam::999999999999:server-certificate/web/site",
-        "*",
-        "arn:aws:iam::123456789012:user/site",
-    ] {
-        assert!(found.tags_of(other).is_empty(), "{other}");
+    let delete = change("site", kind, Change::Delete(true));
+    let [need] = &crate::needs::needs(&delete, &found)[..] else { panic!("one permission") };
+    for wanted in ["aws:ResourceTag/team", "iam:ResourceTag/team"] {
+        let value = need.keys().find(|(key, _)| key.eq_ignore_ascii_case(wanted));
+        assert_eq!(value.unwrap().1.as_slice(), ["red"], "{wanted}");
     }
 }
 

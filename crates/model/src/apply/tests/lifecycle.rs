@@ -107,12 +107,6 @@ fn a_session_that_is_older_than_the_account_is_void() {
         mfa_at: Some(issued),
         ..CallerRef::default()
     };
-    // As clusters began: voters of two builds agree on what was written then.
-    world.apply_as(session(created - 1), "", create_user("ada")).unwrap();
-    for version in 2..=FOUND_ENTITIES {
-        let raise = Command::RaiseVersion(crate::version::RaiseVersion { version });
-        world.apply_as(system(), "", raise).unwrap();
-    }
     let refused = world.apply_as(session(created - 1), "", create_user("bob"));
     assert_eq!(kind(refused), RejectionKind::InvalidClientTokenId);
     world.apply_as(session(created), "", create_user("bob")).unwrap();

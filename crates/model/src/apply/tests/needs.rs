@@ -1,5 +1,5 @@
 //! What commands need: the entity's own ARN whatever the spelling, and every condition key that AWS
-//! documents; and the rule of older entries, which never changes.
+//! documents.
 
 use std::collections::BTreeSet;
 
@@ -9,7 +9,7 @@ use super::*;
 use crate::{
     ResourceKind,
     command::{
-        CreateServiceLinkedRole, DeleteServiceLinkedRole, PolicyVersion, PutBoundary, RaiseVersion,
+        CreateServiceLinkedRole, DeleteServiceLinkedRole, PolicyVersion, PutBoundary,
         UpdateAccessKey, UpdateRole,
     },
     mfa::{ChangePassword, DeactivateMfaDevice, EnableMfaDevice, MfaDevice, ResyncMfaDevice},
@@ -19,7 +19,6 @@ use crate::{
         ChangeResource, ChangeTags, InstanceProfile, LoginProfile, OidcProvider, Resource,
         SamlProvider, ServerCertificate, ServiceCredential, UpdateGroup,
     },
-    version::{APPLY_VERSION, FOUND_ENTITIES},
 };
 
 const GUARD: &str = "arn:aws:iam::123456789012:policy/rules/Guard";
@@ -324,35 +323,16 @@ fn limited(world: &mut World, policy: &str) -> CallerRef {
     CallerRef { kind: caller_kind::USER, access_key: "LIMITED".into(), ..root() }
 }
 
-fn raise(world: &mut World) {
-    for version in world.state.version() + 1..=APPLY_VERSION {
-        let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-        let raise = Command::RaiseVersion(RaiseVersion { version });
-        world.apply_as(system, "", raise).unwrap();
-    }
-}
-
 const ALL_BUT_BOSS: &str = r#"{"Version":"2012-10-17","Statement":[
     {"Effect":"Allow","Action":"iam:*","Resource":"*"},
     {"Effect":"Deny","Action":"iam:*","Resource":"arn:aws:iam::123456789012:user/staff/Boss"}]}"#;
 
-/// One log entry is judged by the rule of its apply version: voters of two builds agree on it.
 #[test]
-fn a_deny_is_walked_around_by_a_capital_letter_in_older_entries_alone() {
+fn a_deny_cannot_be_bypassed_by_changing_the_case_of_a_name() {
     let mut world = world();
     let caller = limited(&mut world, ALL_BUT_BOSS);
-    let own_key = || {
-        let key =
-            CreateAccessKey { user: "BOSS".into(), id: "STOLEN".into(), ..Default::default() };
-        Command::CreateAccessKey(key)
-    };
-    assert!(world.state.version() < FOUND_ENTITIES);
-    let mut older = World { state: world.state.clone(), records: Vec::new(), ..world };
-    older.apply_as(caller.clone(), "", own_key()).unwrap();
-    let mut newer = self::world();
-    let caller = limited(&mut newer, ALL_BUT_BOSS);
-    raise(&mut newer);
-    let refused = newer.apply_as(caller, "", own_key()).unwrap_err();
+    let key = CreateAccessKey { user: "BOSS".into(), id: "STOLEN".into(), ..Default::default() };
+    let refused = world.apply_as(caller, "", Command::CreateAccessKey(key)).unwrap_err();
     assert_eq!(refused.kind(), RejectionKind::AccessDenied);
     assert!(refused.message.contains("user/staff/Boss"), "{}", refused.message);
 }
@@ -366,7 +346,6 @@ const DELEGATED: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow"
 fn who_may_make_users_inside_a_boundary_makes_no_others() {
     let mut world = world();
     let caller = limited(&mut world, DELEGATED);
-    raise(&mut world);
     let user = |name: &str, boundary: &str| {
         let (name, id, boundary) = (name.into(), format!("AIDA{name}"), boundary.into());
         Command::CreateUser(CreateUser { name, id, boundary, ..CreateUser::default() })
@@ -384,7 +363,6 @@ fn who_may_make_users_inside_a_boundary_makes_no_others() {
 #[test]
 fn nobody_sets_tags_that_are_reserved() {
     let mut world = world();
-    raise(&mut world);
     let tag = |key: &str| Tag { key: key.into(), value: "1".into() };
     let put =
         |key| ChangeTags { kind: 1, name: "boss".into(), put: vec![tag(key)], remove: vec![] };

@@ -1,15 +1,12 @@
 //! Tests of policies: a call brings what AWS takes, and a log holds more.
 
 use super::*;
-use crate::{
-    check_documents,
-    version::{MEASURED_COMPARISONS, RaiseVersion, WIDE_POLICIES},
-};
+use crate::check_documents;
 
-/// A policy that AWS takes and older builds refuse.
+/// A policy that AWS accepts.
 const WITH_ID: &str = r#"{"Version":"2012-10-17","Id":"x",
     "Statement":{"Effect":"Allow","Action":"s3:*","Resource":"*"}}"#;
-/// A policy that AWS refuses and every build takes.
+/// A policy that AWS rejects and the parser accepts.
 const OF_ANY_SERVICE: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*:Get*","Resource":"*"}}"#;
 
@@ -19,26 +16,15 @@ fn create(name: &str, document: &str) -> Command {
 }
 
 #[test]
-fn the_wider_grammar_begins_with_its_apply_version() {
+fn apply_accepts_what_the_parser_accepts() {
     let mut world = World::new();
-    for version in 2..=WIDE_POLICIES {
-        assert_eq!(
-            kind(world.root(create("id", WITH_ID))),
-            RejectionKind::MalformedPolicyDocument,
-            "before version {version}"
-        );
-        let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-        let raise = Command::RaiseVersion(RaiseVersion { version });
-        world.apply_as(system, "", raise).unwrap();
-    }
     world.root(create("id", WITH_ID)).unwrap();
     world.root(create("any", OF_ANY_SERVICE)).unwrap();
     world.check_fold();
 }
 
-/// Voters of older builds can't read this condition, and so deny. All must agree.
 #[test]
-fn conditions_are_compared_as_aws_does_from_an_apply_version_on() {
+fn apply_compares_conditions_as_aws_does() {
     let (mut world, ada) = region::with_ada();
     let short = POLICY.replace(
         r#""Resource":"*""#,
@@ -47,16 +33,6 @@ fn conditions_are_compared_as_aws_does_from_an_apply_version_on() {
     let put =
         PutInline { kind: 1, name: "ada".to_owned(), policy: "all".to_owned(), document: short };
     world.root(Command::PutInline(put)).unwrap();
-    let mut user = 0;
-    for version in world.state.version() + 1..=MEASURED_COMPARISONS {
-        user += 1;
-        let made = world.apply_as(ada.clone(), "", create_user(&format!("u{user}")));
-        assert_eq!(kind(made), RejectionKind::AccessDenied, "before version {version}");
-        let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-        let raise = Command::RaiseVersion(RaiseVersion { version });
-        world.apply_as(system, "", raise).unwrap();
-    }
-    assert!(user > 0);
     world.apply_as(ada, "", create_user("last")).unwrap();
 }
 

@@ -1,16 +1,7 @@
 //! Quotas that the operator raises.
 
 use super::*;
-use crate::{Quota, SetQuota, command::RaiseVersion, version::RAISED_QUOTAS};
-
-fn world_at(last: u32) -> World {
-    let mut world = World::new();
-    for version in 2..=last {
-        let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-        world.apply_as(system, "", Command::RaiseVersion(RaiseVersion { version })).unwrap();
-    }
-    world
-}
+use crate::{Quota, SetQuota};
 
 fn set(world: &mut World, name: &str, value: u32) -> Result<ReplyBox, Rejection> {
     let operator = CallerRef { account: 1, ..root() };
@@ -24,7 +15,7 @@ fn group(number: usize) -> Command {
 
 #[test]
 fn a_raised_quota_holds_until_it_is_set_back() {
-    let mut world = world_at(RAISED_QUOTAS);
+    let mut world = World::new();
     set(&mut world, "GroupsPerAccount", 301).unwrap();
     for number in 0..=Quota::GROUPS.default {
         world.root(group(number)).unwrap();
@@ -37,7 +28,7 @@ fn a_raised_quota_holds_until_it_is_set_back() {
 
 #[test]
 fn a_quota_stays_within_the_range_of_aws() {
-    let mut world = world_at(RAISED_QUOTAS);
+    let mut world = World::new();
     for (name, value) in [
         ("PoliciesPerRole", 9),
         ("PoliciesPerRole", 26),
@@ -47,10 +38,4 @@ fn a_quota_stays_within_the_range_of_aws() {
         assert_eq!(kind(set(&mut world, name, value)), RejectionKind::ValidationError);
     }
     set(&mut world, "PoliciesPerRole", 25).unwrap();
-}
-
-#[test]
-fn older_apply_versions_raise_no_quota() {
-    let mut world = world_at(RAISED_QUOTAS - 1);
-    assert_eq!(kind(set(&mut world, "PoliciesPerRole", 20)), RejectionKind::ValidationError);
 }

@@ -2,12 +2,10 @@
 
 use super::*;
 use crate::{
-    command::RaiseVersion,
     federation::{ChangeOutbound, OutboundKey},
     mfa::MfaDevice,
     resource::{Body, Change, ChangeResource, Resource, ResourceKind},
     secrets::{Reseal, Resealed, secret_kind},
-    version::{PATHS_OF_DEVICES, SEALING_KEYS},
 };
 
 fn system() -> CallerRef {
@@ -88,11 +86,6 @@ fn secrets_are_sealed_anew_where_they_still_are_what_was_looked_at() {
         anew(outbound, "k3", b"old3", b"new3"),
         anew(outbound, "k4", b"old4", b"new4"),
     ];
-    let early = world.apply_as(system(), "", reseal(&all)).unwrap_err();
-    assert!(early.message.contains("Not every voter"), "{early:?}");
-    for version in 2..=SEALING_KEYS {
-        world.apply_as(system(), "", Command::RaiseVersion(RaiseVersion { version })).unwrap();
-    }
     assert!(world.root(reseal(&all)).is_err(), "the cluster alone");
     assert!(world.apply_as(system(), "", reseal(&[anew(9, "AKIA1", b"old1", b"new1")])).is_err());
     assert!(world.apply_as(system(), "", reseal(&[anew(key, "AKIA1", b"old1", b"")])).is_err());
@@ -124,11 +117,10 @@ fn secrets_are_sealed_anew_where_they_still_are_what_was_looked_at() {
     assert!(account.access_key("AKIA1").unwrap().active && account.outbound().unwrap().enabled);
 }
 
-/// A device as it is made: its name has its path since [`PATHS_OF_DEVICES`].
-fn make_device(world: &mut World, path: &str, name: &str) -> Result<ReplyBox, Rejection> {
+/// Creates a virtual device. Its name starts with its path.
+fn make_device(world: &mut World, name: &str) -> Result<ReplyBox, Rejection> {
     let new = Resource {
         name: name.to_owned(),
-        path: path.to_owned(),
         body: Some(Body::MfaDevice(MfaDevice::default())),
         ..Resource::default()
     };
@@ -139,27 +131,20 @@ fn make_device(world: &mut World, path: &str, name: &str) -> Result<ReplyBox, Re
 #[test]
 fn devices_of_one_name_have_different_paths() {
     let mut world = World::new();
-    make_device(&mut world, "/old/", "phone").unwrap();
-    assert_eq!(kind(make_device(&mut world, "", "x/phone")), RejectionKind::ValidationError);
-    for version in 2..=PATHS_OF_DEVICES {
-        let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-        let raise = Command::RaiseVersion(RaiseVersion { version });
-        world.apply_as(system, "", raise).unwrap();
-    }
-    make_device(&mut world, "", "x/phone").unwrap();
-    make_device(&mut world, "", "x/y/phone").unwrap();
-    make_device(&mut world, "", "tablet").unwrap();
-    for taken in ["x/phone", "X/PHONE", "old/phone", "tablet"] {
-        let refused = make_device(&mut world, "", taken);
+    make_device(&mut world, "x/phone").unwrap();
+    make_device(&mut world, "x/y/phone").unwrap();
+    make_device(&mut world, "tablet").unwrap();
+    for taken in ["x/phone", "X/PHONE", "tablet"] {
+        let refused = make_device(&mut world, taken);
         assert_eq!(kind(refused), RejectionKind::EntityAlreadyExists, "{taken}");
     }
-    for (path, name) in [("x/phone", "x/phone"), ("old/phone", "phone"), ("tablet", "tablet")] {
-        let serial = format!("arn:aws:iam::{ACCOUNT}:mfa/{path}");
+    for name in ["x/phone", "x/y/phone", "tablet"] {
+        let serial = format!("arn:aws:iam::{ACCOUNT}:mfa/{name}");
         let found = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
         assert_eq!(found.mfa_device(&serial).unwrap().0.name, name, "{serial}");
     }
     for wrong in ["x//phone", "/phone", "x/", "x y/phone"] {
-        let refused = make_device(&mut world, "", wrong);
+        let refused = make_device(&mut world, wrong);
         assert_eq!(kind(refused), RejectionKind::ValidationError, "{wrong}");
     }
     world.check_fold();

@@ -1,33 +1,14 @@
 //! Trust policies trust whoever was meant, and nobody who has the name later.
 
-use tidegate_policy::{Context, PolicySet, Principal};
+use tidegate_policy::{Action, Context, PolicySet, Principal, Request};
 
 use super::*;
-use crate::{
-    command::UpdateRole,
-    record::TrustedPrincipal,
-    version::{FOUND_ENTITIES, RaiseVersion},
-};
+use crate::{command::UpdateRole, record::TrustedPrincipal};
 
 const ADA: &str = "arn:aws:iam::123456789012:user/ada";
 const FOREIGN: &str = "arn:aws:iam::210987654321:role/ci";
 
-/// A cluster whose voters know that names become ids.
-fn world() -> World {
-    let mut world = World::new();
-    world.raise();
-    world
-}
-
 impl World {
-    fn raise(&mut self) {
-        let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
-        for version in 2..=FOUND_ENTITIES {
-            let raise = Command::RaiseVersion(RaiseVersion { version });
-            self.apply_as(system.clone(), "", raise).unwrap();
-        }
-    }
-
     fn user(&mut self, name: &str, id: &str) {
         let create = CreateUser { name: name.into(), id: id.into(), ..CreateUser::default() };
         self.root(Command::CreateUser(create)).unwrap();
@@ -69,7 +50,7 @@ fn ada(id: &str) -> Principal {
 
 #[test]
 fn who_is_deleted_and_made_again_is_not_trusted() {
-    let mut world = world();
+    let mut world = World::new();
     world.user("ada", "AIDAFIRST");
     world.root(create_role(ADA, &[])).unwrap();
     assert!(world.trusts(&ada("AIDAFIRST")));
@@ -87,7 +68,7 @@ fn who_is_deleted_and_made_again_is_not_trusted() {
 
 #[test]
 fn principals_that_are_not_there_are_refused_by_name() {
-    let mut world = world();
+    let mut world = World::new();
     world.user("ada", "AIDAFIRST");
     let other_case = "arn:aws:iam::123456789012:user/ADA";
     let other_path = "arn:aws:iam::123456789012:user/team/ada";
@@ -113,7 +94,7 @@ fn principals_that_are_not_there_are_refused_by_name() {
 
 #[test]
 fn a_session_is_meant_by_its_roles_id() {
-    let mut world = world();
+    let mut world = World::new();
     let worker = CreateRole {
         name: "worker".into(),
         id: "AROAWORKER".into(),
@@ -130,10 +111,10 @@ fn a_session_is_meant_by_its_roles_id() {
 }
 
 #[test]
-fn older_policies_keep_names_until_they_are_written_again() {
+fn seeded_policies_keep_names_until_they_are_written_again() {
     let mut world = World::new();
-    world.root(create_role(ADA, &[])).unwrap();
-    world.raise();
+    let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
+    world.apply_as(system, "", create_role(ADA, &[])).unwrap();
     world.user("ada", "AIDAFIRST");
     assert!(world.trusts(&ada("AIDAFIRST")) && world.trusts(&ada("AIDAANY")));
     let roles = |world: &World| world.account().roles_trusting_names().collect::<Vec<_>>();

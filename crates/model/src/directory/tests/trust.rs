@@ -1,10 +1,10 @@
 //! Former voters and distrusted nodes.
 
 use super::*;
-use crate::{command::CallerRef, region::SESSION_MILLIS_MAX, version::VOTERS_SPEAK};
+use crate::{command::CallerRef, region::SESSION_MILLIS_MAX};
 
-fn upgraded() -> DirectoryState {
-    let mut directory = DirectoryState { version: Some(VOTERS_SPEAK), ..founded() };
+fn with_signing_keys() -> DirectoryState {
+    let mut directory = founded();
     for node in 1..=5 {
         let command = Command::AddSigningKey(AddSigningKey {
             node: node.into(),
@@ -18,7 +18,7 @@ fn upgraded() -> DirectoryState {
 
 #[test]
 fn a_former_voter_s_sessions_last_and_it_begins_no_more() {
-    let (mut directory, account) = (upgraded(), AccountId::from_u64(7).unwrap());
+    let (mut directory, account) = (with_signing_keys(), AccountId::from_u64(7).unwrap());
     assert!(directory.speaks_for(3, account) && !directory.speaks_for(4, account));
     run(&mut directory, change(&[], &[1, 2, 4])).unwrap();
     run(&mut directory, Command::VotersChanged(VotersChanged { group: 0, change: 1 })).unwrap();
@@ -31,7 +31,7 @@ fn a_former_voter_s_sessions_last_and_it_begins_no_more() {
 
 #[test]
 fn distrust_is_for_good_and_spares_the_quorum() {
-    let mut directory = upgraded();
+    let mut directory = with_signing_keys();
     let say = |node, distrust| {
         Command::SetIssuing(SetIssuing { node, allowed: true, everywhere: true, distrust })
     };
@@ -43,7 +43,7 @@ fn distrust_is_for_good_and_spares_the_quorum() {
 
 #[test]
 fn a_node_without_a_key_is_distrusted_too() {
-    let mut directory = DirectoryState { version: Some(VOTERS_SPEAK), ..founded() };
+    let mut directory = founded();
     let distrust =
         |node| Command::SetIssuing(SetIssuing { node, distrust: true, ..SetIssuing::default() });
     run(&mut directory, distrust(5)).unwrap();

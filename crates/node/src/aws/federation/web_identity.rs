@@ -64,7 +64,7 @@ pub(super) async fn assume_role(call: &Stranger<'_>) -> Outcome {
         || invalid_token(format!("No OpenIDConnect provider found in your account for {issuer}"));
     let name = provider_name(&issuer, development).ok_or_else(unknown)?;
     let state = seen.account(account).map_err(|_| unknown())?;
-    // Older builds kept no slash at the end of a provider's URL.
+    // The provider may be registered without the issuer's trailing slash.
     let named = |name: &str| state.resource(OIDC, name).filter(|r| r.value.name == name);
     let found = named(name).or_else(|| named(name.trim_end_matches('/'))).ok_or_else(unknown)?;
     let name = &*found.value.name;

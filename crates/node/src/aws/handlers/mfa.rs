@@ -11,7 +11,6 @@ use tidegate_model::{
     },
     resource::{Body, Change, ChangeResource, Resource},
     sign_in::{ChangeSignIn, SignInChange},
-    version::PATHS_OF_DEVICES,
 };
 use tidegate_policy::UnixMillis;
 use tidegate_query::{Code, Fields, Refusal, Value};
@@ -23,7 +22,6 @@ use crate::{
         call::{Call, given, no_such},
     },
     operations::{CodeError, Subject, decision_id, one_time, use_code},
-    upgrade,
 };
 
 const MFA: ResourceKind = ResourceKind::MfaDevice;
@@ -76,14 +74,9 @@ pub(super) async fn create(call: &Call<'_>) -> Outcome {
     let view = core.views.load();
     let serial = MFA.arn(view.account(call.caller.account)?, &path, &device);
     let sealed = core.seal_secret(&serial, seed.expose())?;
-    let (name, path) = if upgrade::version_of(&view, call.caller.group) >= PATHS_OF_DEVICES {
-        (format!("{}{device}", path.strip_prefix('/').unwrap_or(&path)), String::new())
-    } else {
-        (device.clone(), path)
-    };
+    let name = format!("{}{device}", path.strip_prefix('/').unwrap_or(&path));
     let new = Resource {
         name: name.clone(),
-        path,
         id: decision_id(core),
         tags: shapes::read_tags(call.input),
         body: Some(Body::MfaDevice(MfaDevice { sealed_seed: sealed, ..MfaDevice::default() })),

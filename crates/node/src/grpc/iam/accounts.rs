@@ -50,7 +50,7 @@ impl AccountHandler {
             id: id.clone(),
             active: true,
             sealed_secret,
-            makers: operations::makers(core, &caller, number),
+            makers: operations::makers(&caller, number),
             ..record::AccessKey::default()
         };
         let placement = record::AccountPlacement {

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     grpc::cluster::{confirmed_on, operator_on},
-    operations, upgrade,
+    operations,
 };
 
 impl AccountHandler {
@@ -48,13 +48,10 @@ impl AccountHandler {
         let caller = confirmed_on(core, caller, action, &resource).await?;
         let pb::SetQuotaRequest { name, value, request_id, .. } = request.into_inner();
         let request_id = wire::request_id(core, request_id);
-        // The leader reads the circumstances by the apply version of the caller's group.
-        let logged = operations::logged(&caller, upgrade::version_of(&view, caller.group));
         let envelope = Envelope {
             request_id: operations::remembered_as(&caller, &request_id),
             account: id.as_u64(),
-            context: logged.context,
-            circumstances: logged.circumstances,
+            circumstances: operations::logged(&caller),
             caller: Some(caller.reference),
             command: Some(Command::SetQuota(SetQuota { name, value })),
             ..Envelope::default()

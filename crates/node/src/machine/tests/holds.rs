@@ -7,7 +7,6 @@ use tidegate_audit::{Carried, Form, PendingRow};
 use tidegate_consensus::{
     Group, GroupConfig, RaftMessage, Timings, Transport, TransportError, held_payload, holds_prefix,
 };
-use tidegate_model::version::{HELD_EVENTS, RaiseVersion};
 
 use super::*;
 use crate::audit::pending;
@@ -61,11 +60,6 @@ async fn propose(group: &Group, envelope: &Envelope, event: &str) -> u64 {
 async fn begin(group: &Group, store: &NodeStore) -> u64 {
     let first = propose(group, &history()[0], "old").await;
     assert_eq!(copies(store), [("old".into(), format!("{GROUP}:{first}"), String::new())].into());
-    for version in 2..=HELD_EVENTS {
-        let command = Some(Command::RaiseVersion(RaiseVersion { version }));
-        let caller = history()[0].caller.clone();
-        propose(group, &Envelope { caller, command, ..Envelope::default() }, "").await;
-    }
     first
 }
 

@@ -16,7 +16,7 @@ fn quarantine(kind: u32, id: &str) -> Quarantine {
 
 #[test]
 fn what_a_target_made_for_others_is_told_with_the_command_that_ends_it() {
-    let mut rig = Rig::raised();
+    let mut rig = Rig::with_two_accounts();
     rig.root(Command::CreateUser(CreateUser {
         name: "bob".into(),
         id: "AIDABOB".into(),

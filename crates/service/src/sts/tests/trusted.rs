@@ -4,7 +4,6 @@ use tidegate_model::{
     EntityKind,
     command::{Delete, UpdateUser},
     record::Role,
-    version::{FOUND_ENTITIES, RaiseVersion},
 };
 
 use super::*;
@@ -13,14 +12,10 @@ use crate::{find_principals, shown_role, shown_trust};
 const EVE: &str = "arn:aws:iam::210987654321:user/eve";
 
 impl Rig {
-    /// Both accounts of a cluster whose voters know that names become ids.
-    pub(super) fn raised() -> Self {
+    /// A cluster with both accounts.
+    pub(super) fn with_two_accounts() -> Self {
         let mut rig = Self::new();
         rig.account(OTHER);
-        for version in 2..=FOUND_ENTITIES {
-            let system = Self::reference(ACCOUNT, caller_kind::SYSTEM, "");
-            rig.apply(ACCOUNT, system, Command::RaiseVersion(RaiseVersion { version }));
-        }
         rig
     }
 
@@ -59,7 +54,7 @@ impl Rig {
 
 #[test]
 fn a_principal_of_another_account_is_shown_by_his_name_of_now_and_then_by_his_id() {
-    let mut rig = Rig::raised();
+    let mut rig = Rig::with_two_accounts();
     rig.eve("AIDAEVE");
     rig.trusting(EVE);
     assert_eq!(rig.app().trusted[0].id, "AIDAEVE");
@@ -75,7 +70,7 @@ fn a_principal_of_another_account_is_shown_by_his_name_of_now_and_then_by_his_id
 
 #[test]
 fn a_principal_of_the_same_account_needs_no_other_account_to_be_shown() {
-    let mut rig = Rig::raised();
+    let mut rig = Rig::with_two_accounts();
     let ada = "arn:aws:iam::123456789012:user/ada";
     rig.trusting(ada);
     let state = rig.view.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();

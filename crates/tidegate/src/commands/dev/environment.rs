@@ -77,7 +77,7 @@ pub(super) async fn print(args: &Args, globals: &Globals) -> Result<ExitCode, Fa
     let mut chosen = profile::endpoints(&profile, &globals.at)?
         .into_iter()
         .find(|e| !e.aws.is_empty())
-        .ok_or("the profile names no address for clients of AWS: its cluster was laid out by an older build")?;
+        .ok_or("no endpoint of the profile has an `aws` address")?;
     if let (true, Some(late)) = (globals.at.is_empty(), &profile.delayed)
         && let Some(model) = delaying(&profile, late).await
     {

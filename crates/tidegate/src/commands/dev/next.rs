@@ -72,11 +72,10 @@ Paste this into a terminal, and then any of the lines below it. It holds until t
     text
 }
 
-/// The way into the console. A folder of an older build has none.
+/// Returns the instructions for signing in to the console, if the profile has one.
 pub(super) fn console(profile: &Profile, password: &str) -> String {
     let Some(first) = profile.endpoints.first().filter(|e| !e.console.is_empty()) else {
-        return "\nAn older build made this folder. For the console, name a new one with --data.\n"
-            .to_owned();
+        return String::new();
     };
     format!(
         "

@@ -42,7 +42,7 @@ async fn order(globals: &Globals, path: &str) -> Result<(Value, Admin), Failure>
     let profile = profile::read(&globals.profile)?;
     let admin = profile
         .admin
-        .ok_or("the profile names no admin endpoint: its cluster was laid out by an older build")?;
+        .ok_or("the profile has no admin endpoint: use the one that `tidegate dev` wrote")?;
     let asked = ask(&admin.address, &admin.token, path);
     let answer = timeout(ANSWER_WAIT_MAX, asked)
         .await

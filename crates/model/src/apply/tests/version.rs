@@ -1,0 +1,24 @@
+//! Raising the apply version of a group of accounts.
+
+use super::*;
+use crate::version::{APPLY_VERSION, RaiseVersion};
+
+#[test]
+fn a_raise_changes_how_later_entries_are_applied() {
+    let mut world = World::new();
+    assert_eq!(world.state.version(), APPLY_VERSION, "a new group needs no raise");
+    world.root(create_user("before")).unwrap();
+
+    let raise = || Command::RaiseVersion(RaiseVersion { version: TEST_VERSION });
+    assert_eq!(kind(world.root(raise())), RejectionKind::AccessDenied);
+    let system = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
+    world.apply_as(system, "", raise()).unwrap();
+    assert_eq!(world.state.version(), TEST_VERSION);
+    world.root(create_user("after")).unwrap();
+
+    let account = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap();
+    let creator = |name| account.user(name).unwrap().value.created_by.clone();
+    assert_eq!(creator("before"), ACCOUNT.to_string());
+    assert_eq!(creator("after"), format!("{TEST_VERSION_PREFIX}{ACCOUNT}"));
+    world.check_fold();
+}

@@ -1,0 +1,166 @@
+//! The `FORMAT` file of a data directory.
+//!
+//! Opening sled or SQLite writes to their files, so the format is recorded outside them and checked
+//! first. The file is durable before any data is written: a directory with data but no such file
+//! is from an unreleased build, never from an interrupted first start.
+
+use std::{
+    fs::{self, DirBuilder, File},
+    io::{self, Write as _},
+    os::unix::fs::DirBuilderExt as _,
+    path::Path,
+};
+
+use crate::StoreError;
+
+/// The format of stored data. Only unreleased builds wrote 1 and 2, and they wrote no [`FILE`].
+pub(crate) const FORMAT: u32 = 3;
+/// Contains [`FORMAT`] in decimal.
+const FILE: &str = "FORMAT";
+/// [`FILE`] while it is being written.
+const TEMPORARY: &str = "FORMAT.tmp";
+
+/// Returns true for a file of sled, the journal or the audit log.
+fn is_data(name: &str) -> bool {
+    matches!(name, "db" | "conf" | "trail.sqlite") || name.starts_with("journal-")
+}
+
+fn io_error(path: &Path, error: &io::Error) -> StoreError {
+    StoreError::Io(format!("`{}`: {error}", path.display()))
+}
+
+/// Returns true if the directory has the current format, and false if it is missing or has no data.
+fn is_initialized(directory: &Path) -> Result<bool, StoreError> {
+    // List first: a concurrent first start creates the format file before its data.
+    let has_data = match fs::read_dir(directory).and_then(Iterator::collect::<io::Result<Vec<_>>>) {
+        Ok(entries) => entries.iter().any(|entry| is_data(&entry.file_name().to_string_lossy())),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
+        Err(error) => return Err(io_error(directory, &error)),
+    };
+    let (file, path) = (directory.join(FILE), directory.display().to_string());
+    let found = match fs::read(&file) {
+        Ok(bytes) => String::from_utf8_lossy(&bytes).trim().parse::<u32>(),
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            return Err(io_error(&file, &error));
+        }
+        Err(_) if has_data => return Err(StoreError::ObsoleteFormat { path }),
+        Err(_) => return Ok(false),
+    };
+    match found {
+        Ok(FORMAT) => Ok(true),
+        Ok(found) if found > FORMAT => Err(StoreError::NewerFormat { path, found }),
+        Ok(_) => Err(StoreError::ObsoleteFormat { path }),
+        Err(_) => Err(StoreError::Corrupt(format!("`{}` has no format number", file.display()))),
+    }
+}
+
+/// Checks that this build can use a data directory, which need not exist. Writes nothing.
+///
+/// # Errors
+/// The directory has data in another format, or can't be read.
+pub fn check_data_directory(directory: &Path) -> Result<(), StoreError> {
+    is_initialized(directory).map(drop)
+}
+
+/// Checks a data directory, and creates it and its format file if they are missing.
+///
+/// # Errors
+/// Those of [`check_data_directory`], which leave the directory untouched, and I/O errors.
+pub fn init_data_directory(directory: &Path) -> Result<(), StoreError> {
+    if is_initialized(directory)? {
+        return Ok(());
+    }
+    let create = || {
+        DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+        let mut file = File::create(directory.join(TEMPORARY))?;
+        writeln!(file, "{FORMAT}")?;
+        file.sync_all()?;
+        fs::rename(directory.join(TEMPORARY), directory.join(FILE))?;
+        File::open(directory)?.sync_all()
+    };
+    create().map_err(|error| io_error(directory, &error))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::{collections::BTreeMap, os::unix::fs::PermissionsExt as _, path::PathBuf};
+
+    use super::*;
+    use crate::{SledEngine, SledOptions};
+
+    fn open(directory: &Path) -> Result<(), StoreError> {
+        SledEngine::open(directory, SledOptions::default()).map(drop)
+    }
+
+    /// Returns the mode and the contents of a directory and of each entry in it.
+    fn snapshot(directory: &Path) -> BTreeMap<PathBuf, (u32, Option<Vec<u8>>)> {
+        let entries = fs::read_dir(directory).unwrap().map(|entry| entry.unwrap().path());
+        let read = |path: PathBuf| {
+            let state = (path.metadata().unwrap().permissions().mode(), fs::read(&path).ok());
+            (path, state)
+        };
+        entries.chain([directory.to_owned()]).map(read).collect()
+    }
+
+    /// Returns the error for a directory with these files, and checks that nothing was changed.
+    fn rejection(files: &[(&str, &str)]) -> StoreError {
+        let directory = tempfile::tempdir().unwrap();
+        let path = directory.path();
+        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+        for (name, contents) in files {
+            fs::write(path.join(name), contents).unwrap();
+        }
+        let before = snapshot(path);
+        let error = open(path).unwrap_err();
+        assert_eq!(check_data_directory(path), Err(error.clone()));
+        assert_eq!(snapshot(path), before, "{files:?}");
+        error
+    }
+
+    #[test]
+    fn data_without_a_format_file_is_rejected_and_left_untouched() {
+        for name in ["db", "conf", "journal-1", "trail.sqlite"] {
+            let error = rejection(&[(name, "data")]);
+            assert!(matches!(error, StoreError::ObsoleteFormat { .. }), "{name}: {error}");
+        }
+    }
+
+    #[test]
+    fn another_format_is_rejected_and_left_untouched() {
+        let with = |format: &str| rejection(&[("db", "data"), (FILE, format)]);
+        assert!(matches!(with("2\n"), StoreError::ObsoleteFormat { .. }));
+        let newer = with(&format!("{}\n", FORMAT + 1));
+        assert!(matches!(newer, StoreError::NewerFormat { found, .. } if found == FORMAT + 1));
+        assert!(matches!(with(""), StoreError::Corrupt(_)));
+    }
+
+    #[test]
+    fn a_first_start_can_be_interrupted_at_every_step() {
+        let format = format!("{FORMAT}\n");
+        let steps: [&[(&str, &str)]; 5] = [
+            &[],
+            &[(TEMPORARY, "")],
+            &[(TEMPORARY, &format)],
+            &[(FILE, &format)],
+            &[(FILE, &format), ("db", "")],
+        ];
+        for files in steps {
+            let directory = tempfile::tempdir().unwrap();
+            for (name, contents) in files {
+                fs::write(directory.path().join(name), contents).unwrap();
+            }
+            open(directory.path()).unwrap();
+            assert_eq!(is_initialized(directory.path()), Ok(true), "{files:?}");
+        }
+    }
+
+    #[test]
+    fn a_missing_directory_or_unrelated_files_are_accepted() {
+        let parent = tempfile::tempdir().unwrap();
+        let directory = parent.path().join("store");
+        check_data_directory(&directory).unwrap();
+        assert!(!directory.exists());
+        fs::create_dir_all(directory.join("lost+found")).unwrap();
+        open(&directory).unwrap();
+    }
+}
