@@ -7,8 +7,8 @@ use tidegate_client::{Client, Credentials, reason};
 use tidegate_proto::{
     common::v1::Evidence,
     iam::v1::{
-        CreateAccessKeyRequest, CreateAccessKeyResponse, CreateRoleRequest, CreateRoleResponse,
-        ListUsersRequest, ListUsersResponse, PutRolePolicyRequest, PutRolePolicyResponse,
+        CreateAccessKeyRequest, CreateRoleRequest, ListUsersRequest, ListUsersResponse,
+        PutRolePolicyRequest,
     },
     sts::v1::{AssumeRoleRequest, AssumeRoleResponse},
 };
@@ -17,12 +17,12 @@ use tonic::Status;
 
 use crate::{
     cut_off::{REMOTE, cut},
-    harness::{Cluster, LIST_USERS, NODES, call, create, eventually, put_policy},
+    harness::{
+        Cluster, LIST_USERS, NODES, call, create_user, eventually, rejection, set_policy, setup,
+        until, user,
+    },
 };
 
-const CREATE_KEY: &str = "/tidegate.iam.v1.IamService/CreateAccessKey";
-const CREATE_ROLE: &str = "/tidegate.iam.v1.IamService/CreateRole";
-const PUT_ROLE_POLICY: &str = "/tidegate.iam.v1.IamService/PutRolePolicy";
 const ASSUME_ROLE: &str = "/tidegate.sts.v1.StsService/AssumeRole";
 
 const TRUST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::000000000001:root"},"Action":"sts:AssumeRole"}}"#;
@@ -31,12 +31,6 @@ const MAY_LIST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow",
 
 /// How much the clocks of the test and of a node may differ about what a second is, and how long a probe may have been under way.
 const SLACK: Duration = Duration::from_secs(1);
-
-/// How long the region is alone: `TIDEGATE_CUT_SECONDS=600` for the long form.
-fn cut_for() -> Duration {
-    let seconds = std::env::var("TIDEGATE_CUT_SECONDS").ok().and_then(|s| s.parse().ok());
-    Duration::from_secs(seconds.unwrap_or(6))
-}
 
 fn bound(evidence: Option<Evidence>) -> Duration {
     let Some(bound) = evidence.unwrap().staleness_bound else { return Duration::MAX };
@@ -70,15 +64,15 @@ async fn work(ada: &Client) -> Result<[Duration; 2], Status> {
 
 /// A user who may assume the role `reader`, with a key, as calls to the remote region's node.
 async fn prepare(home: &Client, remote: &Client) -> Client {
-    create(home, "ada").await.unwrap();
-    put_policy(home, "ada", MAY_ASSUME).await.unwrap();
+    create_user(home, "ada").await;
+    set_policy(home, "ada", MAY_ASSUME).await;
     let message = CreateRoleRequest {
         role_name: "reader".to_owned(),
         assume_role_policy_document: TRUST.to_owned(),
         request_id: "role".to_owned(),
         ..Default::default()
     };
-    let _role: CreateRoleResponse = call(home, CREATE_ROLE, message).await.unwrap();
+    setup(home, &message).await;
     let message = PutRolePolicyRequest {
         role_name: "reader".to_owned(),
         policy_name: "list".to_owned(),
@@ -86,13 +80,13 @@ async fn prepare(home: &Client, remote: &Client) -> Client {
         request_id: "role-policy".to_owned(),
         ..Default::default()
     };
-    let _put: PutRolePolicyResponse = call(home, PUT_ROLE_POLICY, message).await.unwrap();
+    setup(home, &message).await;
     let message = CreateAccessKeyRequest {
         user_name: "ada".to_owned(),
         request_id: "key".to_owned(),
         ..Default::default()
     };
-    let made: CreateAccessKeyResponse = call(home, CREATE_KEY, message).await.unwrap();
+    let made = setup(home, &message).await;
     let key = made.access_key.unwrap();
     remote.with_credentials(Credentials {
         access_key_id: key.access_key.unwrap().access_key_id,
@@ -101,8 +95,8 @@ async fn prepare(home: &Client, remote: &Client) -> Client {
     })
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_region_that_is_alone_goes_on_and_says_how_old_its_view_is() {
+/// Partitions the remote region until its staleness bound has grown by `duration`.
+async fn serves_while_partitioned(duration: Duration) {
     let mut cluster = Cluster::laid_out().await;
     for node in NODES {
         cluster.configure(node, |settings| {
@@ -116,29 +110,35 @@ async fn a_region_that_is_alone_goes_on_and_says_how_old_its_view_is() {
         clients.insert(node, cluster.client(node).await);
     }
     let ada = prepare(&clients[&1], &clients[&5]).await;
-    eventually("the role has arrived, and how old the view may be is known", async || {
-        work(&ada).await.is_ok_and(|bounds| bounds.iter().all(|bound| *bound < Duration::MAX))
+    let (connected, initial) = until("the role has arrived, with a staleness bound", async || {
+        let start = Instant::now();
+        let [assumed, read] = work(&ada).await.ok()?;
+        Some((start, assumed.max(read))).filter(|(_, bound)| *bound < Duration::MAX)
     })
     .await;
 
     cut(&clients, true).await;
     let alone = Instant::now();
     let mut rounds = 0;
-    while alone.elapsed() < cut_for() {
+    loop {
         let before = alone.elapsed();
         let bounds = work(&ada).await.expect("a region that is alone goes on");
         for bound in bounds {
-            // Nothing came in since: the view is at least as old, and the bound is no guess that says nothing.
+            // The bound covers the partition, and grows no faster than time. Load breaks neither.
             assert!(bound + SLACK >= before, "{bound:?} after {before:?}");
-            assert!(bound <= alone.elapsed() + 10 * SLACK, "{bound:?} after {before:?}");
+            assert!(bound <= initial + connected.elapsed() + SLACK, "{bound:?} after {before:?}");
         }
         rounds += 1;
+        if rounds > 1 && bounds[1] > initial + duration {
+            break;
+        }
+        // Paces the load.
         tokio::time::sleep(Duration::from_millis(250)).await;
     }
     let evidence = assume(&ada).await.unwrap().evidence.unwrap();
     assert_eq!((evidence.region.as_str(), evidence.node.as_str()), (REMOTE, "n5"));
     // What needs the home is refused by name.
-    let refused = create(&clients[&5], "never").await.unwrap_err();
+    let refused = rejection(&clients[&5], &user("never")).await;
     assert!(["NO_QUORUM", "UNKNOWN_OUTCOME"].contains(&reason(&refused).0.as_str()), "{refused:?}");
     let last = work(&ada).await.unwrap()[1];
     println!("{rounds} rounds in {:?} alone; the last read's bound: {last:?}", alone.elapsed());
@@ -148,4 +148,20 @@ async fn a_region_that_is_alone_goes_on_and_says_how_old_its_view_is() {
         work(&ada).await.is_ok_and(|bounds| bounds.iter().all(|b| *b < Duration::from_secs(3)))
     })
     .await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn a_region_that_is_alone_goes_on_and_says_how_old_its_view_is() {
+    serves_while_partitioned(Duration::from_secs(3)).await;
+}
+
+mod release {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "release check"]
+    async fn a_region_serves_through_a_ten_minute_partition() {
+        serves_while_partitioned(Duration::from_secs(600)).await;
+    }
 }

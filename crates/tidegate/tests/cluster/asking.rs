@@ -1,16 +1,16 @@
 //! Whoever asks for decisions: each question has an answer of its own, and a signature that covers
 //! no payload is worth no more than that.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, SystemTime},
+};
 
 use prost::Message;
 use tidegate_client::{Client, answered, reason};
 use tidegate_proto::{
     FILE_DESCRIPTORS,
-    cluster::v1::{
-        FreezePropagationRequest, FreezePropagationResponse, ThawPropagationRequest,
-        ThawPropagationResponse,
-    },
+    cluster::v1::{FreezePropagationRequest, ThawPropagationRequest},
     common::v1::{AtLeastAsFresh, Consistency, ErrorReason, consistency::Mode},
     decision::v1::{AuthorizeStreamRequest, Effect, Question},
     iam::v1::{CreateUserRequest, CreateUserResponse},
@@ -20,12 +20,13 @@ use tonic::{Code, Request};
 
 use crate::{
     cut_off::cut,
-    harness::{CREATE_USER, Cluster, NODES, call, create, eventually, send, user},
+    harness::{
+        CREATE_USER, Cluster, NODES, TIMEOUT, create, create_user, eventually, rejection, retry,
+        send, setup, user,
+    },
     strangers::as_node,
 };
 
-const FREEZE: &str = "/tidegate.cluster.v1.ClusterService/FreezePropagation";
-const THAW: &str = "/tidegate.cluster.v1.ClusterService/ThawPropagation";
 const DECISIONS: &str = "/tidegate.decision.v1.DecisionService/";
 /// Calls that need no signed payload.
 const UNSIGNED: [&str; 4] = ["Authorize", "BatchAuthorize", "AuthorizeStream", "Explain"];
@@ -82,9 +83,8 @@ async fn batches(client: &Client) {
 
 /// A view stands still while a question waits for a change: others are answered meanwhile.
 async fn streams(home: &Client, far: &Client) {
-    let _frozen: FreezePropagationResponse =
-        call(far, FREEZE, FreezePropagationRequest {}).await.unwrap();
-    let token = create(home, "late").await.unwrap().metadata.unwrap().token;
+    setup(far, &FreezePropagationRequest {}).await;
+    let token = create_user(home, "late").await.metadata.unwrap().token;
     let fresh = Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: vec![token] });
     let late = ask(&named("late"), "s3:GetObject");
     let question = |correlation_id, question: &Question| AuthorizeStreamRequest {
@@ -106,15 +106,14 @@ async fn streams(home: &Client, far: &Client) {
     let asked = tokio_stream::wrappers::ReceiverStream::new(asked);
     let mut answers = far.authorize_stream(asked).await.unwrap();
     let mut next = async || {
-        let answer = tokio::time::timeout(Duration::from_secs(20), answers.message());
+        let answer = tokio::time::timeout(TIMEOUT, answers.message());
         let answer = answer.await.unwrap().unwrap()?;
         let said = answered(answer.answer.unwrap()).map(|a| a.effect()).map_err(|e| e.reason);
         Some((answer.correlation_id, said))
     };
     assert_eq!(next().await, Some((3, Err(ErrorReason::NoSuchEntity))));
     assert_eq!(next().await, Some((4, Ok(Effect::Allow))));
-    let _thawed: ThawPropagationResponse =
-        call(far, THAW, ThawPropagationRequest {}).await.unwrap();
+    setup(far, &ThawPropagationRequest {}).await;
     assert_eq!(next().await, Some((1, Ok(Effect::ImplicitDeny))));
     assert_eq!(next().await, Some((2, Ok(Effect::Allow))), "its place is behind the first");
     drop(asks);
@@ -198,6 +197,7 @@ async fn captured_headers(cluster: &Cluster, client: &Client) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn each_question_has_its_own_answer_and_no_header_is_worth_more_than_it_signs() {
     let cluster = Cluster::running().await;
     let (home, far) = (cluster.client(1).await, cluster.client(5).await);
@@ -207,10 +207,10 @@ async fn each_question_has_its_own_answer_and_no_header_is_worth_more_than_it_si
 
     // A read replica tells of arrivals as well.
     let mut watch = far.watch_propagation().await.unwrap();
-    let revision = create(&home, "watched").await.unwrap().metadata.unwrap().revision;
+    let revision = create_user(&home, "watched").await.metadata.unwrap().revision;
     let mut seen = BTreeMap::new();
     while seen.len() < NODES.len() {
-        let event = tokio::time::timeout(Duration::from_secs(60), watch.message()).await;
+        let event = tokio::time::timeout(TIMEOUT, watch.message()).await;
         let event = event.unwrap().unwrap().unwrap();
         if event.revision >= revision {
             seen.insert(event.arrival.unwrap().node, event.revision);
@@ -219,6 +219,7 @@ async fn each_question_has_its_own_answer_and_no_header_is_worth_more_than_it_si
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_write_that_a_cut_link_caught_goes_on_and_is_made_once() {
     let cluster = Cluster::running().await;
     let mut clients = BTreeMap::new();
@@ -234,7 +235,8 @@ async fn a_write_that_a_cut_link_caught_goes_on_and_is_made_once() {
         let (far, request) = (far.clone(), unnamed("caught"));
         async move { call::<_, CreateUserResponse>(&far, CREATE_USER, request).await }
     });
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    // A later write with a shorter deadline gives up, so the first attempt has timed out by now.
+    rejection(far, &user("impatient")).await;
     assert!(!caught.is_finished());
     cut(&clients, false).await;
     caught.await.unwrap().expect("the write goes on when the link is back");
@@ -245,13 +247,16 @@ async fn a_write_that_a_cut_link_caught_goes_on_and_is_made_once() {
         let metadata = request.metadata().clone();
         Request::from_parts(metadata, tonic::Extensions::new(), unnamed("once"))
     };
-    let first: CreateUserResponse = send(far, CREATE_USER, again()).await.unwrap();
-    let second: CreateUserResponse = send(far, CREATE_USER, again()).await.unwrap();
+    let first: CreateUserResponse =
+        retry(async || send(far, CREATE_USER, again()).await).await.unwrap();
+    let second: CreateUserResponse =
+        retry(async || send(far, CREATE_USER, again()).await).await.unwrap();
     assert_eq!(first.user.unwrap().user_id, second.user.unwrap().user_id);
-    // Signed anew it is another call.
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let another = call::<_, CreateUserResponse>(far, CREATE_USER, unnamed("once")).await;
-    assert_eq!(another.unwrap_err().code(), Code::AlreadyExists);
-    let taken = call::<_, CreateUserResponse>(home, CREATE_USER, unnamed("once")).await;
-    assert_eq!(taken.unwrap_err().code(), Code::AlreadyExists);
+    // With a later timestamp the signature differs, so it is another request.
+    for client in [far, home] {
+        let later = client.with_clock(|| SystemTime::now() + Duration::from_secs(2));
+        let again =
+            async || call::<_, CreateUserResponse>(&later, CREATE_USER, unnamed("once")).await;
+        assert_eq!(retry(again).await.unwrap_err().code(), Code::AlreadyExists);
+    }
 }

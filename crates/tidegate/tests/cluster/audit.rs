@@ -126,6 +126,7 @@ pub(crate) async fn has_each(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn voters_record_the_changes_of_a_node_that_never_comes_back() {
     let mut cluster = Cluster::running().await;
     let writers = Writers::start(&cluster.profile, &[1], "w");
@@ -146,12 +147,14 @@ async fn voters_record_the_changes_of_a_node_that_never_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn such_changes_outlive_purges_of_the_log_and_a_crash() {
     outlive(Duration::ZERO).await;
 }
 
 /// After half a minute the voters copy the events out of their log.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn such_changes_outlive_their_holds() {
     outlive(Duration::from_secs(31)).await;
 }
@@ -166,7 +169,7 @@ async fn outlive(down: Duration) {
         });
     }
     cluster.start_all().await;
-    cluster.upgraded().await;
+
     let writers = Writers::start(&cluster.profile, &[1], "w");
     eventually("writes are acknowledged", async || writers.acknowledged().len() >= 40).await;
     let client = cluster.client(1).await;
@@ -192,16 +195,10 @@ async fn outlive(down: Duration) {
     println!("{} records, {recovered} of them from the voters' log", all.len());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_full_disk_costs_reads_first_and_then_refuses_changes() {
+async fn fill_the_audit_disk() {
     let mut cluster = Cluster::laid_out().await;
     let image = cluster.path().join("small.img");
-    let mounted = disk::make(&image, 64 * MIB)
-        .and_then(|()| disk::mount(&image, &cluster.path().join("small"), "noatime"));
-    let mounted = match mounted {
-        Ok(mounted) => mounted,
-        Err(why) => return disk::skipped("a_full_disk_costs_reads_first", &why),
-    };
+    let mounted = disk::create(&image, 64 * MIB, &cluster.path().join("small"), "noatime");
     for (node, on_failure) in [(1, "refuse"), (2, "alarm")] {
         let text = format!(
             "folder = '{}'\nreserve_bytes = {}\non_failure = '{on_failure}'",
@@ -244,4 +241,12 @@ async fn a_full_disk_costs_reads_first_and_then_refuses_changes() {
     has_all(&cluster, 1, &made, &BTreeSet::new()).await;
     assert!(cluster.metric(2, "tidegate_audit_alarms_total{rule=\"RecordsLost\"}") > 0);
     drop(cluster);
+}
+
+mod privileged {
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "integration tier"]
+    async fn a_full_disk_costs_reads_first_and_then_refuses_changes() {
+        super::fill_the_audit_disk().await;
+    }
 }

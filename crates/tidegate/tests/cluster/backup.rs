@@ -4,26 +4,25 @@
 use std::{
     collections::BTreeSet,
     fs,
-    net::TcpListener,
     sync::{
         Arc,
         atomic::{AtomicBool, Ordering},
     },
-    time::Duration,
 };
 
-use tidegate_proto::cluster::v1::{ChangeVotersRequest, ChangeVotersResponse};
+use tidegate_proto::cluster::v1::ChangeVotersRequest;
 use tokio::sync::Mutex;
 
-use crate::harness::{Cluster, NODES, call, create, eventually, tidegate, users};
+use crate::{
+    harness::{Cluster, NODES, create, create_user, eventually, setup, tidegate, users},
+    marks,
+};
 
-const CHANGE_VOTERS: &str = "/tidegate.cluster.v1.ClusterService/ChangeVoters";
 /// The file of the restored node beside those of the old ones; in it stands the number 1.
 const DRILL: u64 = 9;
-/// In this time a voter would have taken what a new leader sends.
-const LONG_ENOUGH: Duration = Duration::from_secs(4);
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_restored_backup_has_every_name_and_the_old_cluster_notices_nothing() {
     let mut cluster = Cluster::running().await;
     let (made, stop) = (Arc::new(Mutex::new(BTreeSet::new())), Arc::new(AtomicBool::new(false)));
@@ -58,16 +57,12 @@ async fn a_restored_backup_has_every_name_and_the_old_cluster_notices_nothing() 
     let file = fs::read_dir(&backups).unwrap().next().unwrap().unwrap().path();
 
     // Certificates, keys and peers are those of the old n1: only folder and ports are others.
-    fs::copy(cluster.config(1), cluster.config(DRILL)).unwrap();
+    cluster.clone_config(1, DRILL);
     let folder = cluster.path().join("drill");
     let mut address = String::new();
     cluster.configure(DRILL, |settings| {
         settings["data"] = folder.join("store").to_str().unwrap().into();
-        let listen = settings["listen"].as_table_mut().unwrap();
-        for (_, at) in listen.iter_mut().filter(|(_, at)| at.is_str()) {
-            let free = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-            *at = free.to_string().into();
-        }
+
         address = format!("https://{}", settings["listen"]["grpc"].as_str().unwrap());
     });
     let restore = || {
@@ -86,19 +81,21 @@ async fn a_restored_backup_has_every_name_and_the_old_cluster_notices_nothing() 
         users(&drill, None).await.is_ok_and(|there| there.is_superset(&before))
     })
     .await;
-    let drill = cluster.profile.connect_to(&address).await.unwrap();
+    let drill = cluster.client_at(&address).await;
     eventually("it takes writes", async || create(&drill, "false").await.is_ok()).await;
     // By its settings n2 and n3 are the old ones.
     let message = ChangeVotersRequest { voters: vec![1, 2, 3], ..ChangeVotersRequest::default() };
-    let _changed: ChangeVotersResponse = call(&drill, CHANGE_VOTERS, message).await.unwrap();
-    tokio::time::sleep(LONG_ENOUGH).await;
+    setup(&drill, &message).await;
+    eventually("n2 rejects the restored node", async || {
+        cluster.logged(2, "a node of another cluster calls this one") > 0
+    })
+    .await;
+    marks::rounds(&cluster, &NODES, 3).await;
 
     let home = cluster.client(1).await;
-    create(&home, "true").await.unwrap();
+    create_user(&home, "true").await;
     cluster.agree(&NODES).await;
     let there = users(&home, None).await.unwrap();
     assert!(there.contains("true") && !there.contains("false"));
     assert!(there.is_superset(&*made.lock().await));
-    let log = fs::read_to_string(cluster.log(2)).unwrap();
-    assert!(log.contains("a node of another cluster calls this one"), "{log}");
 }

@@ -1,8 +1,6 @@
 //! Input that is wrong: each kind has its reason from the one enum, says whether trying again helps, tells a person what is wrong, and
 //! changes nothing.
 
-use std::time::Duration;
-
 use prost::Message;
 use tidegate_client::{Client, Credentials, reason};
 use tidegate_proto::{
@@ -10,15 +8,19 @@ use tidegate_proto::{
     decision::v1::{AuthorizeRequest, Question},
     iam::v1::{
         AttachUserPolicyRequest, CreatePolicyRequest, CreateUserRequest, DeleteUserRequest,
-        GetAccountRequest, GetUserRequest, ListPoliciesRequest, ListPoliciesResponse,
-        ListUsersRequest, ListUsersResponse, PutUserPolicyRequest, UpdateUserRequest,
+        GetAccountRequest, GetUserRequest, ListPoliciesRequest, ListUsersRequest,
+        PutUserPolicyRequest, UpdateUserRequest,
     },
 };
 use tonic::{Code, Request, Status};
 
-use crate::harness::{
-    AUTHORIZE, CREATE_USER, Cluster, LIST_USERS, NODES, PUT_USER_POLICY, call, create, put_policy,
-    send, status, user, users,
+use crate::{
+    harness::{
+        AUTHORIZE, CREATE_USER, Cluster, LIST_USERS, NODES, PUT_USER_POLICY, call, create,
+        create_user, eventually, rejection, retry, send, set_policy, setup, status, until, user,
+        users, users_strong,
+    },
+    marks,
 };
 
 const ATTACH: &str = "/tidegate.iam.v1.IamService/AttachUserPolicy";
@@ -26,11 +28,7 @@ const CREATE_POLICY: &str = "/tidegate.iam.v1.IamService/CreatePolicy";
 const DELETE_USER: &str = "/tidegate.iam.v1.IamService/DeleteUser";
 const GET_ACCOUNT: &str = "/tidegate.iam.v1.AccountService/GetAccount";
 const GET_USER: &str = "/tidegate.iam.v1.IamService/GetUser";
-const LIST_POLICIES: &str = "/tidegate.iam.v1.IamService/ListPolicies";
 const UPDATE_USER: &str = "/tidegate.iam.v1.IamService/UpdateUser";
-
-/// What callers without patience wait: refusals come before it, by name.
-const SHORT: Duration = Duration::from_secs(5);
 
 /// What came of each row.
 struct Table {
@@ -63,13 +61,14 @@ impl Table {
     }
 
     /// A row with a message that is signed as it should be.
-    async fn sent<M: Message + Default + 'static>(
+    async fn sent<M: Message + Clone + Default + 'static>(
         &mut self,
         what: &str,
         (path, message): (&'static str, M),
         expected: (Code, &str, bool, &str),
     ) {
-        let got = call::<M, Raw>(&self.client, path, message).await.map(|_| Vec::new());
+        let got = retry(async || call::<M, Raw>(&self.client, path, message.clone()).await).await;
+        let got = got.map(|_| Vec::new());
         self.row(what, got, expected);
     }
 
@@ -242,23 +241,17 @@ async fn questions(table: &mut Table) {
 async fn pages(table: &mut Table) {
     let bad = |says| (Code::InvalidArgument, INVALID, false, says);
     table.sent("a page token of nobody's", page("???"), bad("page")).await;
-    let first: ListPoliciesResponse = call(
+    let first = setup(
         &table.client,
-        LIST_POLICIES,
-        ListPoliciesRequest { scope: "AWS".to_owned(), page_size: 1, ..Default::default() },
+        &ListPoliciesRequest { scope: "AWS".to_owned(), page_size: 1, ..Default::default() },
     )
-    .await
-    .unwrap();
+    .await;
     assert!(!first.next_page_token.is_empty(), "AWS's policies are more than one");
     let others = page(&first.next_page_token);
     table.sent("a page token of another list", others, bad("page")).await;
-    let first: ListUsersResponse = call(
-        &table.client,
-        LIST_USERS,
-        ListUsersRequest { page_size: 1, ..ListUsersRequest::default() },
-    )
-    .await
-    .unwrap();
+    let first =
+        setup(&table.client, &ListUsersRequest { page_size: 1, ..ListUsersRequest::default() })
+            .await;
     let mut token = first.next_page_token;
     let last = token.pop().unwrap();
     token.push(if last == 'A' { 'B' } else { 'A' });
@@ -319,28 +312,27 @@ async fn state(cluster: &Cluster) -> Vec<Vec<u8>> {
 /// The same, once the cluster has written down what its nodes say of themselves: their keys and versions.
 async fn state_at_rest(cluster: &Cluster) -> Vec<Vec<u8>> {
     let mut last = state(cluster).await;
-    loop {
-        tokio::time::sleep(Duration::from_secs(3)).await;
-        let now = state(cluster).await;
-        if now == last {
-            return now;
-        }
-        last = now;
-    }
+    until("the cluster is at rest", async || {
+        marks::rounds(cluster, &NODES, 3).await;
+        let before = std::mem::replace(&mut last, state(cluster).await);
+        (before == last).then_some(before)
+    })
+    .await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn bad_input_is_refused_by_name_and_changes_nothing() {
     let cluster = Cluster::running().await;
     let client = cluster.client(1).await;
     for name in ["ada", "bob"] {
-        create(&client, name).await.unwrap();
+        create_user(&client, name).await;
     }
     let allow =
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
-    put_policy(&client, "ada", allow).await.unwrap();
+    set_policy(&client, "ada", allow).await;
     let at_rest = state_at_rest(&cluster).await;
-    let before = (users(&client, Some(Mode::Strong(true))).await.unwrap(), at_rest);
+    let before = (users_strong(&client).await, at_rest);
 
     let mut table = Table { client: client.clone(), wrong: Vec::new() };
     policies(&mut table).await;
@@ -353,23 +345,22 @@ async fn bad_input_is_refused_by_name_and_changes_nothing() {
     table.sent("a message that is too large", policy(&"x".repeat(8 << 20)), large).await;
 
     assert!(table.wrong.is_empty(), "{} rows:\n{}", table.wrong.len(), table.wrong.join("\n"));
-    let after = (users(&client, Some(Mode::Strong(true))).await.unwrap(), state(&cluster).await);
+    let after = (users_strong(&client).await, state(&cluster).await);
     assert_eq!(before, after, "a refusal changed something");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn without_a_quorum_writes_are_refused_by_name_and_reads_go_on() {
     let mut cluster = Cluster::running().await;
     let client = cluster.client(1).await;
-    create(&client, "ada").await.unwrap();
+    create_user(&client, "ada").await;
     cluster.agree(&NODES).await;
     cluster.kill_nine(2);
     cluster.kill_nine(3);
-    for node in [1, 4] {
+    let check = async |node| {
         let client = cluster.client(node).await;
-        let mut request = client.sign(CREATE_USER, user("lost")).unwrap();
-        request.set_timeout(SHORT);
-        let refused = send::<_, Raw>(&client, CREATE_USER, request).await.unwrap_err();
+        let refused = rejection(&client, &user("lost")).await;
         let (name, again) = reason(&refused);
         assert!(again, "n{node}: {name} {}", refused.message());
         assert!(["NO_QUORUM", "UNKNOWN_OUTCOME"].contains(&&*name), "n{node}: {name}");
@@ -377,19 +368,17 @@ async fn without_a_quorum_writes_are_refused_by_name_and_reads_go_on() {
         assert!(users(&client, None).await.unwrap().contains("ada"), "reads go on at n{node}");
         let consistency = Some(Consistency { mode: Some(Mode::Strong(true)) });
         let message = ListUsersRequest { consistency, ..ListUsersRequest::default() };
-        let mut request = client.sign(LIST_USERS, message).unwrap();
-        request.set_timeout(SHORT);
-        let strong = send::<_, ListUsersResponse>(&client, LIST_USERS, request).await.unwrap_err();
+        let strong = rejection(&client, &message).await;
         assert_eq!(reason(&strong), ("NO_QUORUM".to_owned(), true), "n{node}");
-    }
+    };
+    tokio::join!(check(1), check(4));
     cluster.start(2);
     cluster.serves(2).await;
     let home = cluster.client(2).await;
     // Under the same request id: whether or not the first try took effect, there is one.
-    crate::harness::eventually("the write is taken", async || create(&home, "lost").await.is_ok())
-        .await;
+    eventually("the write is taken", async || create(&home, "lost").await.is_ok()).await;
     cluster.start(3);
     cluster.serves(3).await;
     cluster.agree(&NODES).await;
-    assert_eq!(users(&home, Some(Mode::Strong(true))).await.unwrap().len(), 2);
+    assert_eq!(users_strong(&home).await.len(), 2);
 }

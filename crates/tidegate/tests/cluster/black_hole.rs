@@ -1,21 +1,21 @@
 //! Connections that are black-holed: nothing is refused or closed, nothing passes, and what was open then never passes anything again, as
-//! behind a firewall that has forgotten it. A quarantine that was taken meanwhile is everywhere within two seconds of healing.
+//! behind a firewall that has forgotten it. A quarantine issued meanwhile reaches every node once the network heals.
 //!
 //! Every node is called by way of a proxy, which finds out from the kernel whether the node that stands alone calls.
 
 use std::{
+    collections::BTreeMap,
     fs,
     net::SocketAddr,
     sync::{
-        Arc,
+        Arc, Mutex,
         atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering},
     },
     time::{Duration, Instant},
 };
 
-use tidegate_client::Client;
 use tidegate_proto::{
-    cluster::v1::{Link, SetLinkRequest, SetLinkResponse},
+    cluster::v1::{Link, SetLinkRequest},
     region::v1::target::Target as Whom,
 };
 use tokio::{
@@ -24,16 +24,13 @@ use tokio::{
 };
 
 use crate::{
-    harness::{Cluster, NODES, call},
-    quarantine::{contain, known_everywhere, refusal, user_with_key},
+    harness::{Cluster, NODES, TIMEOUT, eventually, setup},
+    quarantine::{accepted, asked, known_everywhere, refusal, rest, user_with_key},
 };
 
 /// The node of the last region, which stands alone.
 const ALONE: u64 = 5;
-/// What must not be passed.
-const BOUND: Duration = Duration::from_secs(2);
-/// A busy machine can only make it slower: one good time of so many is enough.
-const ROUNDS: usize = 3;
+
 /// Delays between the regions, one way.
 const WAYS: [(&str, &str, i32); 3] = [
     ("eu-central-1", "us-east-1", 40),
@@ -48,10 +45,13 @@ struct Hole {
     open: AtomicBool,
     /// Rises with each hole: connections from before never pass anything again.
     number: AtomicU64,
+    /// Connection attempts swallowed by the current hole, by destination node.
+    swallowed: Mutex<BTreeMap<u64, usize>>,
 }
 
 impl Hole {
     fn begin(&self) {
+        self.swallowed.lock().unwrap().clear();
         self.open.store(true, Ordering::SeqCst);
         self.number.fetch_add(1, Ordering::SeqCst);
     }
@@ -104,6 +104,7 @@ async fn proxy(listener: TcpListener, hole: Arc<Hole>, node: u64, target: String
             let concerned =
                 node == ALONE || tokio::task::block_in_place(|| hole.is_from_alone(from));
             if concerned && hole.open.load(Ordering::SeqCst) {
+                *hole.swallowed.lock().unwrap().entry(node).or_default() += 1;
                 // Neither refused nor answered.
                 std::future::pending::<()>().await;
             }
@@ -149,6 +150,7 @@ async fn behind_proxies(hole: &Arc<Hole>) -> Cluster {
     for node in NODES {
         cluster.serves(node).await;
     }
+    delay_links(&cluster).await;
     cluster
 }
 
@@ -164,25 +166,30 @@ async fn delay_links(cluster: &Cluster) {
                     delay: Some(delay),
                     ..Link::default()
                 };
-                let path = "/tidegate.cluster.v1.ClusterService/SetLink";
+
                 let message = SetLinkRequest { link: Some(link) };
-                let _done: SetLinkResponse = call(&client, path, message).await.unwrap();
+                setup(&client, &message).await;
             }
         }
     }
 }
 
 /// Contains a user at the node that is cut off; gives how long after the healing everybody refuses him.
-async fn round(cluster: &Cluster, hole: &Hole, root: &Client, name: &str) -> Duration {
-    let user = user_with_key(root, name).await;
+async fn round(cluster: &Cluster, hole: &Hole, name: &str) -> Duration {
+    let user = user_with_key(&cluster.client(1).await, name).await;
     known_everywhere(cluster, &user).await;
     hole.begin();
-    // Longer than it takes to notice, so that everybody is dialling anew.
-    tokio::time::sleep(Duration::from_secs(4)).await;
+    eventually("the nodes have given up their connections and redial", async || {
+        let swallowed = hole.swallowed.lock().unwrap();
+        NODES.iter().all(|node| swallowed.get(node).is_some_and(|attempts| *attempts > 1))
+    })
+    .await;
     let alone = cluster.client(ALONE).await;
-    contain(&alone, Whom::AccessKeyId(user.access_key_id.clone())).await;
+    let request = asked(Whom::AccessKeyId(user.access_key_id.clone()));
+    let mut receipts = alone.quarantine(request, Duration::from_secs(1)).await.unwrap();
+    accepted(&mut receipts).await;
     assert_eq!(refusal(cluster, ALONE, &user).await, "QUARANTINED", "it denies there at once");
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(rest(&mut receipts).await.1.missing, ["n1", "n2", "n3", "n4"]);
     for node in NODES.into_iter().filter(|n| *n != ALONE) {
         assert_eq!(refusal(cluster, node, &user).await, "", "nothing passes");
     }
@@ -190,7 +197,7 @@ async fn round(cluster: &Cluster, hole: &Hole, root: &Client, name: &str) -> Dur
     let healed = Instant::now();
     for node in NODES {
         while refusal(cluster, node, &user).await != "QUARANTINED" {
-            assert!(healed.elapsed() < Duration::from_secs(60), "n{node} never hears of it");
+            assert!(healed.elapsed() < TIMEOUT, "n{node} never hears of it");
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
@@ -198,19 +205,26 @@ async fn round(cluster: &Cluster, hole: &Hole, root: &Client, name: &str) -> Dur
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn what_was_taken_behind_black_holed_connections_is_everywhere_within_two_seconds() {
+#[ignore = "integration tier"]
+async fn a_quarantine_propagates_after_black_holed_connections_heal() {
     let hole = Arc::new(Hole::default());
-    let cluster = behind_proxies(&hole).await;
-    delay_links(&cluster).await;
-    let root = cluster.client(1).await;
-    let mut best = Duration::MAX;
-    for name in ["ada", "bob", "eve"].into_iter().take(ROUNDS) {
-        let took = round(&cluster, &hole, &root, name).await;
-        println!("everywhere {took:?} after healing, all questions included");
-        best = best.min(took);
-        if best <= BOUND {
-            return;
+    round(&behind_proxies(&hole).await, &hole, "ada").await;
+}
+
+mod release {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "release check"]
+    async fn a_quarantine_propagates_within_two_seconds_of_healing() {
+        let hole = Arc::new(Hole::default());
+        let cluster = behind_proxies(&hole).await;
+        let mut times = Vec::new();
+        for name in ["ada", "bob", "eve"] {
+            times.push(round(&cluster, &hole, name).await);
         }
+        println!("propagated {times:?} after healing, polling included");
+        // Noise only adds time, so the fastest round is the measurement.
+        assert!(times.iter().any(|time| *time <= Duration::from_secs(2)), "{times:?}");
     }
-    panic!("the best of {ROUNDS} rounds took {best:?}");
 }

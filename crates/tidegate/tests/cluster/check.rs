@@ -1,13 +1,14 @@
 //! `tidegate check` finds nothing where nothing is wrong, under kills and partitions too, finds each violation that is switched on, and
 //! leaves nothing behind.
-//!
-//! `TIDEGATE_CHECK_DURATION=10m cargo test --release -p tidegate --test cluster check -- --nocapture` is the long form.
 
-use std::{env, path::Path};
+use std::path::Path;
 
 use serde_json::Value;
 
-use crate::harness::{Cluster, tidegate, turn, users};
+use crate::harness::{Cluster, seed_or, tidegate, users, users_strong};
+
+/// Lengths of the workload. A slow machine needs longer to exercise a guarantee at all.
+const DURATIONS: [&str; 5] = ["3s", "6s", "12s", "24s", "60s"];
 
 /// What a check says, its exit code, and what it wrote.
 fn check(args: &[&str], profile: Option<&Path>) -> (Option<i32>, Value, String) {
@@ -31,33 +32,33 @@ fn verdicts<'a>(report: &'a Value, verdict: &str) -> Vec<&'a str> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn each_violation_that_is_switched_on_is_found_and_nothing_is_left_behind() {
     let cluster = Cluster::running().await;
     let profile = cluster.path().join("profile.toml");
     let before = users(&cluster.client(1).await, None).await.unwrap();
+    let seed = seed_or(7).to_string();
     let run = |lie: &str, duration: &str| {
         let lie = if lie.is_empty() { Vec::new() } else { vec!["--lie", lie] };
-        let args = ["--duration", duration, "--clients", "6", "--pause", "20ms", "--seed", "7"];
+        let args = ["--duration", duration, "--clients", "6", "--pause", "20ms", "--seed", &seed];
         tokio::task::block_in_place(|| check(&[&args[..], &lie].concat(), Some(&profile)))
     };
-    let (code, report, page) = run("", "12s");
-    assert_eq!((code, verdicts(&report, "broken")), (Some(0), Vec::new()), "{report:#}");
-    assert_eq!(verdicts(&report, "not exercised"), Vec::<&str>::new(), "{report:#}");
-    assert!(page.contains("No guarantee was broken") && page.contains("deny-stays"));
+    let covered = DURATIONS.iter().any(|duration| {
+        let (code, report, page) = run("", duration);
+        assert_eq!((code, verdicts(&report, "broken")), (Some(0), Vec::new()), "{report:#}");
+        assert!(page.contains("No guarantee was broken") && page.contains("deny-stays"));
+        verdicts(&report, "not exercised").is_empty()
+    });
+    assert!(covered, "some guarantee was never exercised");
     for (lie, found) in [
         ("stale-read", &["token-floor", "read-your-writes"][..]),
         ("lost-write", &["acknowledged-writes-survive"]),
         ("vanishing-deny", &["deny-stays"]),
     ] {
-        // On a busy machine little happens in a short time, a lie among it.
-        let mut lengths = ["8s", "20s", "60s"].iter();
-        let (code, report, page) = loop {
-            let said = run(lie, lengths.next().unwrap());
-            let broken = verdicts(&said.1, "broken");
-            if found.iter().any(|f| broken.contains(f)) {
-                break said;
-            }
-        };
+        let mut runs = DURATIONS.iter().map(|duration| run(lie, duration));
+        let (code, report, page) = runs
+            .find(|(_, report, _)| verdicts(report, "broken").iter().any(|b| found.contains(b)))
+            .expect(lie);
         assert_eq!(code, Some(5), "{lie}");
         assert!(page.contains("A guarantee was broken"));
         let guarantees = report["guarantees"].as_array().unwrap();
@@ -69,19 +70,29 @@ async fn each_violation_that_is_switched_on_is_found_and_nothing_is_left_behind(
         assert!(evidence.clone().all(|n| (2..=4).contains(&n)), "{lie}: {report:#}");
         assert_eq!(report["left_over"], serde_json::json!([]), "{lie}");
     }
-    assert_eq!(users(&cluster.client(1).await, None).await.unwrap(), before);
+    assert_eq!(users_strong(&cluster.client(1).await).await, before);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn all_guarantees_hold_under_kills_pauses_partitions_and_delays() {
-    let _turn = turn().await;
-    let long = env::var("TIDEGATE_CHECK_DURATION").ok();
-    let duration = long.as_deref().unwrap_or("20s");
-    let nodes = if long.is_some() { "9" } else { "5" };
-    let faults = "kill,pause,partition,delay";
+/// Runs the checker against its own cluster, with every kind of fault.
+fn check_under_faults(nodes: &str, duration: &str) {
+    let (faults, seed) = ("kill,pause,partition,delay", seed_or(rand::random()).to_string());
     let args = ["--local", nodes, "--duration", duration, "--nemesis", faults, "--pause", "60ms"];
-    let (code, report, _) = tokio::task::block_in_place(|| check(&args, None));
+    let (code, report, _) = check(&[&args[..], &["--seed", &seed]].concat(), None);
     assert_eq!((code, verdicts(&report, "broken")), (Some(0), Vec::new()), "{report:#}");
     assert!(!report["faults"].as_array().unwrap().is_empty(), "{report:#}");
     println!("{report:#}");
+}
+
+#[test]
+#[ignore = "integration tier"]
+fn all_guarantees_hold_under_kills_pauses_partitions_and_delays() {
+    check_under_faults("5", "12s");
+}
+
+mod release {
+    #[test]
+    #[ignore = "release check"]
+    fn all_guarantees_hold_on_nine_nodes_for_ten_minutes() {
+        super::check_under_faults("9", "10m");
+    }
 }

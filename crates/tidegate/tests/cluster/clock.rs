@@ -1,23 +1,20 @@
 //! The clock of a development cluster is advanced and stands still, everywhere: sessions end by it, and signatures do not.
 
-use std::time::Duration;
+use std::time::Instant;
 
 use tidegate_client::{Client, reason};
 use tidegate_proto::{
-    cluster::v1::{
-        Clock, DescribeClusterRequest, DescribeClusterResponse, SetClockRequest, SetClockResponse,
-    },
+    cluster::v1::{Clock, DescribeClusterRequest, SetClockRequest, SetClockResponse},
     sts::v1::{GetCallerIdentityRequest, GetCallerIdentityResponse},
 };
 use tonic::Status;
 
 use crate::{
-    harness::{Cluster, NODES, call, eventually},
+    harness::{Cluster, NODES, call, eventually, setup},
     quarantine::{assume, refusal, with_role},
 };
 
 const SET: &str = "/tidegate.cluster.v1.ClusterService/SetClock";
-const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
 const WHO: &str = "/tidegate.sts.v1.StsService/GetCallerIdentity";
 
 fn advance(seconds: i64) -> SetClockRequest {
@@ -31,16 +28,16 @@ async fn set(client: &Client, request: SetClockRequest) -> Result<Clock, Status>
 }
 
 async fn clock(client: &Client) -> Option<Clock> {
-    let message = DescribeClusterRequest {};
-    let cluster: DescribeClusterResponse = call(client, DESCRIBE, message).await.unwrap();
-    cluster.clock
+    setup(client, &DescribeClusterRequest {}).await.clock
 }
 
-fn seconds(clock: &Clock) -> i64 {
-    clock.now.unwrap().seconds
+fn millis(clock: &Clock) -> i64 {
+    let now = clock.now.unwrap();
+    now.seconds * 1_000 + i64::from(now.nanos / 1_000_000)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn sessions_end_by_the_clusters_clock_and_signatures_do_not() {
     let mut cluster = Cluster::running().await;
     let root = cluster.client(1).await;
@@ -63,7 +60,7 @@ async fn sessions_end_by_the_clusters_clock_and_signatures_do_not() {
     assert_eq!(clock(&root).await, None, "what is refused changes nothing");
 
     // A session lasts an hour: two hours later it has ended, at every node, and whoever has a key goes on signing.
-    let later = set(&root, advance(7_200)).await.unwrap();
+    let later = setup(&root, &advance(7_200)).await.clock.unwrap();
     assert_eq!((later.ahead.unwrap().seconds, later.frozen), (7_200, false));
     for node in NODES {
         eventually("the session has ended", async || {
@@ -80,20 +77,23 @@ async fn sessions_end_by_the_clusters_clock_and_signatures_do_not() {
 
     // It stands still, also over a restart, and goes on from there.
     let freeze = SetClockRequest { freeze: true, ..advance(0) };
-    let stands = set(&root, freeze).await.unwrap();
+    let stands = setup(&root, &freeze).await.clock.unwrap();
     assert!(stands.frozen);
     cluster.kill_nine(5);
     cluster.start(5);
     cluster.serves(5).await;
-    tokio::time::sleep(Duration::from_millis(1_200)).await;
+
     let other = cluster.client(5).await;
     eventually("the clock is known elsewhere", async || {
         clock(&other).await.is_some_and(|c| c.frozen)
     })
     .await;
     assert_eq!(clock(&other).await.map(|c| c.now), Some(stands.now));
-    let runs = set(&root, SetClockRequest { thaw: true, ..advance(0) }).await.unwrap();
-    assert!(!runs.frozen && seconds(&runs) <= seconds(&stands) + 1, "{runs:?}, {stands:?}");
-    eventually("it runs", async || seconds(&clock(&root).await.unwrap()) > seconds(&stands)).await;
+    let thawing = Instant::now();
+    let runs = setup(&root, &SetClockRequest { thaw: true, ..advance(0) }).await.clock.unwrap();
+    // The time spent frozen does not count: the clock has run only since the request was sent.
+    let ran = i64::try_from(thawing.elapsed().as_millis()).unwrap() + 1;
+    assert!(!runs.frozen && millis(&runs) <= millis(&stands) + ran, "{runs:?}, {stands:?}");
+    eventually("it runs", async || millis(&clock(&root).await.unwrap()) > millis(&runs)).await;
     cluster.agree(&NODES).await;
 }

@@ -1,14 +1,12 @@
 //! Copies of a node's store are put back, or started beside it.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{fs, path::PathBuf};
 
 use crate::{
-    harness::{Cluster, eventually, status},
+    harness::{Cluster, NODES, eventually, status},
+    marks,
     replaced::{has, nothing_is_lost, votes_again, write},
 };
-
-/// In this time the others have heard how far a store is.
-pub(crate) const HEARD: Duration = Duration::from_secs(3);
 
 /// The data folder of a node.
 pub(crate) fn folder(cluster: &Cluster, node: u64) -> PathBuf {
@@ -32,6 +30,7 @@ pub(crate) fn copy(from: &PathBuf, to: &PathBuf) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_voter_that_was_put_back_from_a_copy_elects_nobody_until_it_has_learned_again() {
     let mut cluster = Cluster::running().await;
     let before = write(&cluster, 1, "before").await;
@@ -43,7 +42,7 @@ async fn a_voter_that_was_put_back_from_a_copy_elects_nobody_until_it_has_learne
     votes_again(&cluster, 3).await;
     cluster.kill_nine(2);
     let acknowledged = write(&cluster, 1, "acknowledged").await;
-    tokio::time::sleep(HEARD).await;
+    marks::persisted(&cluster, &[1, 3, 4, 5]).await;
 
     // Only n1 has them now: n2 was away, and n3 has forgotten them.
     cluster.kill_nine(3);
@@ -56,13 +55,16 @@ async fn a_voter_that_was_put_back_from_a_copy_elects_nobody_until_it_has_learne
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_copy_of_a_node_does_not_start_while_the_node_runs() {
     let mut cluster = Cluster::running().await;
+    marks::rounds(&cluster, &NODES, 1).await;
     let data = cluster.path().join("copy-of-n2");
     cluster.kill_nine(2);
     copy(&folder(&cluster, 2), &data);
     cluster.start(2);
     votes_again(&cluster, 2).await;
+    marks::rounds(&cluster, &NODES, 1).await;
     cluster.kill_nine(5);
     // The copy runs at the addresses of n5.
     let mut original = toml::Table::new();

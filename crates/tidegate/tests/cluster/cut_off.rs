@@ -5,31 +5,26 @@ use std::{collections::BTreeMap, time::Duration};
 
 use tidegate_client::{Client, Credentials, reason};
 use tidegate_proto::{
-    cluster::v1::{Link, SetLinkRequest, SetLinkResponse},
+    cluster::v1::{Link, SetLinkRequest},
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
     decision::v1::{
         AuthorizeRequest, AuthorizeResponse, AuthorizeStreamRequest, Effect,
         decision_service_client::DecisionServiceClient,
     },
-    iam::v1::{
-        CreateAccessKeyRequest, CreateAccessKeyResponse, DeleteUserPolicyRequest,
-        DeleteUserPolicyResponse, UpdateAccessKeyRequest, UpdateAccessKeyResponse,
-    },
+    iam::v1::{CreateAccessKeyRequest, DeleteUserPolicyRequest, UpdateAccessKeyRequest},
     propagation::v1::{
         WatchPropagationRequest, propagation_service_client::PropagationServiceClient,
     },
 };
 use tonic::Code;
 
-use crate::harness::{Cluster, NODES, authorize, call, create, eventually, put_policy, question};
+use crate::harness::{
+    Cluster, NODES, TIMEOUT, authorize, create_user, eventually, question, set_policy, setup,
+};
 
 const ALLOW: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":["s3:*","tidegate:*"],"Resource":"*"}}"#;
 const DENY: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Deny","Action":"s3:*","Resource":"*"}}"#;
-const CREATE_KEY: &str = "/tidegate.iam.v1.IamService/CreateAccessKey";
-const UPDATE_KEY: &str = "/tidegate.iam.v1.IamService/UpdateAccessKey";
-const DELETE_POLICY: &str = "/tidegate.iam.v1.IamService/DeleteUserPolicy";
-const SET_LINK: &str = "/tidegate.cluster.v1.ClusterService/SetLink";
 const STREAM: &str = "/tidegate.decision.v1.DecisionService/AuthorizeStream";
 const WATCH: &str = "/tidegate.propagation.v1.PropagationService/WatchPropagation";
 pub(crate) const REMOTE: &str = "ap-southeast-2";
@@ -63,13 +58,14 @@ pub(crate) async fn cut(clients: &BTreeMap<u64, Client>, partitioned: bool) {
                     ..Link::default()
                 };
                 let message = SetLinkRequest { link: Some(link) };
-                let _done: SetLinkResponse = call(client, SET_LINK, message).await.unwrap();
+                setup(client, &message).await;
             }
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_replica_that_is_cut_off_says_so_and_catches_up() {
     let mut cluster = Cluster::laid_out().await;
     for node in NODES {
@@ -84,9 +80,8 @@ async fn a_replica_that_is_cut_off_says_so_and_catches_up() {
         clients.insert(node, cluster.client(node).await);
     }
     let (home, replica) = (&clients[&1], &clients[&5]);
-    // Writes wait no longer than the limit above, which an election on a busy machine may take.
-    eventually("a user is made", async || create(home, "ada").await.is_ok()).await;
-    eventually("it is granted", async || put_policy(home, "ada", ALLOW).await.is_ok()).await;
+    create_user(home, "ada").await;
+    set_policy(home, "ada", ALLOW).await;
     eventually(
         "the grant has arrived, and the replica knows how old its view may be",
         async || {
@@ -98,13 +93,7 @@ async fn a_replica_that_is_cut_off_says_so_and_catches_up() {
     )
     .await;
     cut(&clients, true).await;
-    let mut revoked = String::new();
-    eventually("it is revoked", async || {
-        let done = put_policy(home, "ada", DENY).await;
-        revoked = done.ok().and_then(|d| d.metadata).map(|m| m.token).unwrap_or_default();
-        !revoked.is_empty()
-    })
-    .await;
+    let revoked = set_policy(home, "ada", DENY).await.metadata.unwrap().token;
     assert_eq!(effect(&authorize(home, about("ada", None)).await.unwrap()), Effect::ExplicitDeny);
 
     // It decides on what it has, and its bound grows.
@@ -127,9 +116,13 @@ async fn a_replica_that_is_cut_off_says_so_and_catches_up() {
     let refused = authorize(replica, about("ada", Some(fresh(&revoked)))).await.unwrap_err();
     assert_eq!(reason(&refused), ("NOT_YET_PROPAGATED".to_owned(), true));
     assert!(refused.message().contains(" of "), "how far it is: {}", refused.message());
-    let missing =
-        home.wait_for_propagation(&revoked, None, Duration::from_secs(1), drop).await.unwrap();
-    assert!(!missing.covered && missing.missing == ["n5"], "{missing:?}");
+    eventually("only the replica lacks the revocation", async || {
+        let end =
+            home.wait_for_propagation(&revoked, None, Duration::from_secs(1), drop).await.unwrap();
+        assert!(!end.covered && end.missing.contains(&"n5".to_owned()), "{end:?}");
+        end.missing == ["n5"]
+    })
+    .await;
 
     cut(&clients, false).await;
     eventually("the revocation has arrived", async || {
@@ -145,30 +138,31 @@ async fn a_replica_that_is_cut_off_says_so_and_catches_up() {
 async fn a_node_that_joins_fills_itself_and_counts() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
-    create(&home, "before").await.unwrap();
+    create_user(&home, "before").await;
     let address = cluster.join(6, "us-east-1").await;
-    let token = create(&home, "after").await.unwrap().metadata.unwrap().token;
-    let end = home.wait_for_propagation(&token, None, Duration::from_secs(30), drop).await.unwrap();
+    let token = create_user(&home, "after").await.metadata.unwrap().token;
+    let end = home.wait_for_propagation(&token, None, TIMEOUT, drop).await.unwrap();
     assert!(end.covered && end.reached.contains(&"n6".to_owned()), "{end:?}");
-    let joined = cluster.profile.connect_to(&address).await.unwrap();
+    let joined = cluster.client_at(&address).await;
     let answer = authorize(&joined, about("after", None)).await.unwrap();
     assert_eq!(effect(&answer), Effect::ImplicitDeny);
     assert_eq!(answer.evidence.unwrap().node, "n6");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 #[expect(clippy::too_many_lines, reason = "one story of a key and a right that go")]
 async fn a_stream_ends_when_its_caller_loses_his_key_and_a_watch_with_his_right() {
     let cluster = Cluster::running().await;
     let home = cluster.client(1).await;
-    create(&home, "ada").await.unwrap();
-    put_policy(&home, "ada", ALLOW).await.unwrap();
+    create_user(&home, "ada").await;
+    set_policy(&home, "ada", ALLOW).await;
     let message = CreateAccessKeyRequest {
         user_name: "ada".to_owned(),
         request_id: "key".to_owned(),
         ..Default::default()
     };
-    let made: CreateAccessKeyResponse = call(&home, CREATE_KEY, message).await.unwrap();
+    let made = setup(&home, &message).await;
     let key = made.access_key.unwrap();
     let access_key_id = key.access_key.unwrap().access_key_id;
     let ada = home.with_credentials(Credentials {
@@ -204,21 +198,16 @@ async fn a_stream_ends_when_its_caller_loses_his_key_and_a_watch_with_his_right(
         request_id: "gone".to_owned(),
         validate_only: false,
     };
-    let gone: DeleteUserPolicyResponse = call(&home, DELETE_POLICY, message).await.unwrap();
+    let gone = setup(&home, &message).await;
     let token = gone.metadata.unwrap().token;
-    assert!(
-        home.wait_for_propagation(&token, None, Duration::from_secs(30), drop)
-            .await
-            .unwrap()
-            .covered
-    );
+    assert!(home.wait_for_propagation(&token, None, TIMEOUT, drop).await.unwrap().covered);
     // Who may ask nothing may still ask about himself: yes or no.
     questions.send(ask(2)).await.unwrap();
     let second = answers.message().await.unwrap().unwrap().answer.unwrap();
     assert_eq!((second.effect(), second.policy_type.as_str()), (Effect::ImplicitDeny, ""));
     // A watch that nothing happens on ends as well.
     let ended = loop {
-        match tokio::time::timeout(Duration::from_secs(10), watch.message()).await.unwrap() {
+        match tokio::time::timeout(TIMEOUT, watch.message()).await.unwrap() {
             Ok(Some(_arrival)) => {}
             Ok(None) => panic!("the watch ended without a reason"),
             Err(status) => break status,
@@ -232,7 +221,7 @@ async fn a_stream_ends_when_its_caller_loses_his_key_and_a_watch_with_his_right(
         request_id: "off".to_owned(),
         ..Default::default()
     };
-    let _off: UpdateAccessKeyResponse = call(&home, UPDATE_KEY, message).await.unwrap();
+    setup(&home, &message).await;
     let ended = answers.message().await.unwrap_err();
     assert_eq!(reason(&ended), ("INVALID_CLIENT_TOKEN_ID".to_owned(), true));
 }

@@ -81,8 +81,10 @@ pub(crate) fn copy(from: &Path, to: &Path) {
     run("cp", &["--sparse=always", text(from), text(to)]).unwrap();
 }
 
-/// Says loudly that a test did not run.
-pub(crate) fn skipped(test: &str, why: &str) {
-    println!("SKIPPED: {test} needs root, loop devices and ext4's tools: {why}");
-    eprintln!("SKIPPED: {test} needs root, loop devices and ext4's tools: {why}");
+/// Creates an ext4 image and mounts it. Fails the test on a machine that cannot do so.
+pub(crate) fn create(image: &Path, bytes: u64, at: &Path, options: &str) -> Mounted {
+    make(image, bytes).and_then(|()| mount(image, at, options)).expect(
+        "this test needs root, a free loop device and e2fsprogs; \
+         pass `--skip privileged::` to leave it out",
+    )
 }

@@ -8,7 +8,7 @@ use tidegate_client::Client;
 use tidegate_model::{Key, record::User};
 use tidegate_proto::{
     cluster::v1::{Link, SetLinkRequest},
-    iam::v1::{CreateAccountRequest, CreateAccountResponse, ListUsersRequest, ListUsersResponse},
+    iam::v1::{CreateAccountRequest, ListUsersRequest, ListUsersResponse},
     membership::v1::{TransferLeaderRequest, TransferLeaderResponse},
 };
 use tidegate_replica::{Clock, Record};
@@ -16,12 +16,11 @@ use tidegate_store::{Committer, Engine, NodeStore, SledEngine, SledOptions};
 use tonic_types::StatusExt;
 
 use crate::harness::{
-    Cluster, LIST_USERS, Profile, authorize, call, create, eventually, put_policy, question,
-    tidegate, users,
+    Cluster, LIST_USERS, Profile, authorize, call, create, eventually, put_policy, question, setup,
+    tidegate, until, users,
 };
 
 const TRANSFER: &str = "/tidegate.membership.v1.MembershipService/TransferLeader";
-const CREATE_ACCOUNT: &str = "/tidegate.iam.v1.AccountService/CreateAccount";
 const DENY_ALL: &str =
     r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
 
@@ -32,8 +31,7 @@ async fn member(cluster: &Cluster) -> (u64, Profile) {
         email: "member@example.com".to_owned(),
         ..CreateAccountRequest::default()
     };
-    let made: CreateAccountResponse =
-        call(&cluster.client(1).await, CREATE_ACCOUNT, message).await.unwrap();
+    let made = setup(&cluster.client(1).await, &message).await;
     let key = made.root_access_key.unwrap();
     let profile = Profile {
         access_key_id: key.access_key.unwrap().access_key_id,
@@ -81,6 +79,7 @@ fn accounts(cluster: &Cluster) -> Vec<(String, String, String)> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn an_account_that_differs_is_fenced_at_that_node_alone_and_mended() {
     let mut cluster = Cluster::running().await;
     let (account, profile) = member(&cluster).await;
@@ -133,13 +132,16 @@ async fn an_account_that_differs_is_fenced_at_that_node_alone_and_mended() {
         reason(&theirs).await == "ACCOUNT_FENCED"
     })
     .await;
-    let found = accounts(&cluster);
-    let (level, about, means) = found.first().unwrap();
+    let (level, about, means) = until("the doctor reports it", async || {
+        accounts(&cluster).into_iter().find(|f| f.0 == "bad")
+    })
+    .await;
     assert_eq!((level.as_str(), about.as_str()), ("bad", format!("{account:012} at n3").as_str()));
     assert!(means.contains("this node votes there"), "{means}");
     cluster.kill_nine(3);
     cluster.start(3);
     cluster.serves(3).await;
+    let theirs = profile.connect(3).await.unwrap();
     assert_eq!(reason(&theirs).await, "ACCOUNT_FENCED", "a restart opens nothing");
     assert_eq!(reason(&profile.connect(4).await.unwrap()).await, "", "others go on");
 }
@@ -160,12 +162,13 @@ async fn delay_unevenly(cluster: &Cluster) {
     let link = Some(Link { from_region, to_region, delay, delay_max, ..Link::default() });
     let request = SetLinkRequest { link };
     for node in [1, 2, 3] {
-        cluster.client(node).await.send(&request).await.unwrap();
+        setup(&cluster.client(node).await, &request).await;
     }
 }
 
 /// Digests are compared at equal positions. A damaged reader that is behind, or whose group never rests, may not get to any.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_damaged_reader_is_mended_when_it_is_behind_and_when_its_group_never_rests() {
     let mut cluster = Cluster::running().await;
     let (account, profile) = member(&cluster).await;

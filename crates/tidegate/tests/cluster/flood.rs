@@ -1,6 +1,6 @@
-//! A heavy load for the long forms of the crash tests: with `TIDEGATE_FLOOD=256`, so many writers put one policy again and again.
+//! Heavy write load for the crash tests' release checks: many writers replace one policy.
 //!
-//! Only such a load makes large blocks and ends epochs, so only it lets a crash hit the merge of an index. Use a release build.
+//! Only such a load writes large blocks and ends epochs, so only it lets a crash hit an index merge.
 
 use std::{
     collections::BTreeSet,
@@ -12,13 +12,16 @@ use tokio::task::JoinSet;
 
 use crate::{
     audit,
-    harness::{Cluster, create, eventually, put_policy},
+    harness::{Cluster, create_user, eventually, put_policy},
 };
 
 /// Writes before the first crash. An epoch of the trail ends after 16,384 events at most.
 const WRITES_MIN: usize = 20_000;
 
-/// The writers. There are none without `TIDEGATE_FLOOD`.
+/// The number of writers in the release checks.
+pub(crate) const WRITERS: usize = 256;
+
+/// The running writers, if any.
 pub(crate) struct Flood {
     acknowledged: Arc<Mutex<BTreeSet<String>>>,
     _tasks: JoinSet<()>,
@@ -26,14 +29,13 @@ pub(crate) struct Flood {
 
 impl Flood {
     /// Starts the writers at one node, and waits until an epoch has ended. `name` has letters and digits only.
-    pub(crate) async fn start(cluster: &Cluster, node: u64, name: &str) -> Self {
-        let writers: usize = std::env::var("TIDEGATE_FLOOD").map_or(0, |n| n.parse().unwrap());
+    pub(crate) async fn start(cluster: &Cluster, node: u64, name: &str, writers: usize) -> Self {
         let (acknowledged, mut tasks) = (Arc::<Mutex<BTreeSet<String>>>::default(), JoinSet::new());
         if writers == 0 {
             return Self { acknowledged, _tasks: tasks };
         }
         let client = cluster.client(node).await;
-        eventually("the user is made", async || create(&client, name).await.is_ok()).await;
+        create_user(&client, name).await;
         for writer in 0..writers {
             let (client, name) = (cluster.client(node).await, name.to_owned());
             let acknowledged = Arc::clone(&acknowledged);

@@ -1,13 +1,19 @@
 //! Most voters are put back from old copies while nobody who knows better is there, and they go on.
 
-use std::{fs, process::Output, time::Instant};
+use std::{
+    fs,
+    process::Output,
+    time::{Duration, Instant},
+};
 
+use tidegate_proto::cluster::v1::DescribeNodeRequest;
 use tidegate_store::{Engine, SledEngine, SledOptions, Tree};
 
 use crate::{
-    copies::{HEARD, copy, folder},
+    copies::{copy, folder},
     harness::{Cluster, NODES, eventually, tidegate},
-    replaced::{NAMED_WITHIN, bad, has, no_write, write},
+    marks,
+    replaced::{bad, has, no_write, write},
 };
 
 fn recover(cluster: &Cluster, at: u64) -> Output {
@@ -24,10 +30,10 @@ fn recover(cluster: &Cluster, at: u64) -> Output {
     recover.arg(cluster.path().join("profile.toml")).output().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_group_with_two_histories_stops_until_an_operator_chooses_one() {
+/// Forks a group and recovers it. Returns how long the doctor took to report the fork.
+async fn fork_and_recover() -> Duration {
     let mut cluster = Cluster::running().await;
-    tokio::time::sleep(HEARD).await;
+    marks::rounds(&cluster, &NODES, 1).await;
     let copied = |cluster: &Cluster, node| cluster.path().join(format!("copy-of-n{node}"));
     for node in [2, 3] {
         cluster.kill_nine(node);
@@ -38,7 +44,7 @@ async fn a_group_with_two_histories_stops_until_an_operator_chooses_one() {
     }
     let first = write(&cluster, 1, "first").await;
     cluster.agree(&NODES).await;
-    tokio::time::sleep(HEARD).await;
+    marks::persisted(&cluster, &NODES).await;
     for node in NODES {
         cluster.kill_nine(node);
     }
@@ -52,16 +58,17 @@ async fn a_group_with_two_histories_stops_until_an_operator_chooses_one() {
     // A read replica is witness enough.
     let returned = Instant::now();
     cluster.start(4);
-    while !bad(&cluster).contains("two histories") {
-        assert!(
-            returned.elapsed() < NAMED_WITHIN,
-            "the doctor does not name it:\n{}",
-            bad(&cluster)
-        );
-    }
+    eventually("the doctor reports the fork", async || bad(&cluster).contains("two histories"))
+        .await;
+    let reported = returned.elapsed();
     cluster.start(1);
-    cluster.serves(1).await;
-    tokio::time::sleep(HEARD).await;
+    for node in [1, 2, 3, 4] {
+        eventually("the node knows of the fork", async || {
+            let node = cluster.client(node).await.send(&DescribeNodeRequest {}).await;
+            node.is_ok_and(|node| node.forks.iter().any(|fork| fork.group == 1))
+        })
+        .await;
+    }
     no_write(&cluster, &[1, 2, 3, 4]).await;
     for (node, own) in [(1, &first), (2, &second), (3, &second), (4, &first)] {
         assert!(has(&cluster, node, own).await, "n{node} keeps its copy");
@@ -87,4 +94,22 @@ async fn a_group_with_two_histories_stops_until_an_operator_chooses_one() {
     let any = std::ops::Bound::Unbounded;
     let records = aside.scan(Tree::Record, any, any, usize::MAX).unwrap();
     assert!(records.iter().any(|(key, _)| key.ends_with(b"second9")), "the other history is kept");
+    reported
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn a_group_with_two_histories_stops_until_an_operator_chooses_one() {
+    fork_and_recover().await;
+}
+
+mod release {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "release check"]
+    async fn the_doctor_reports_a_fork_within_ten_seconds() {
+        let reported = fork_and_recover().await;
+        assert!(reported < Duration::from_secs(10), "{reported:?}");
+    }
 }

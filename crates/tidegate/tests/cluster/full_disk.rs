@@ -17,12 +17,15 @@ use toml::Value;
 
 use crate::{
     disk,
-    harness::{Cluster, NODES, authorize, call, create, eventually, question, status, users},
+    harness::{
+        Cluster, NODES, authorize, call, create, create_user, eventually, question, status, users,
+        users_strong,
+    },
+    marks,
 };
 
 const TRANSFER: &str = "/tidegate.membership.v1.MembershipService/TransferLeader";
-/// Ten writes are through by then, and the leader was another one.
-const HANDED_OVER_MAX: Duration = Duration::from_secs(10);
+
 const MIB: u64 = 1 << 20;
 /// Left for the node when the disk is filled: below its reserve.
 const LEFT: u64 = 8 * MIB;
@@ -35,17 +38,11 @@ pub(crate) fn fill(at: &Path, left: u64) {
     file.sync_all().unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[expect(clippy::too_many_lines, reason = "one story of a disk that fills up and is emptied")]
-async fn a_node_with_a_full_disk_refuses_writes_decides_on_and_recovers() {
+async fn fill_the_only_voters_disk() {
     let mut cluster = Cluster::laid_out().await;
     let image = cluster.path().join("small.img");
-    let mounted = disk::make(&image, 256 * MIB)
-        .and_then(|()| disk::mount(&image, &cluster.path().join("small"), "noatime"));
-    let mounted = match mounted {
-        Ok(mounted) => mounted,
-        Err(why) => return disk::skipped("a_node_with_a_full_disk", &why),
-    };
+    let mounted = disk::create(&image, 256 * MIB, &cluster.path().join("small"), "noatime");
     // The only voter: nobody else can take the writes in its place.
     let data = mounted.at.join("store").to_str().unwrap().to_owned();
     for node in NODES {
@@ -64,7 +61,7 @@ async fn a_node_with_a_full_disk_refuses_writes_decides_on_and_recovers() {
     let client = cluster.client(1).await;
     let mut acknowledged = BTreeSet::new();
     for n in 0..20 {
-        create(&client, &format!("early{n}")).await.unwrap();
+        create_user(&client, &format!("early{n}")).await;
         acknowledged.insert(format!("early{n}"));
     }
     cluster.agree(&NODES).await;
@@ -96,15 +93,15 @@ async fn a_node_with_a_full_disk_refuses_writes_decides_on_and_recovers() {
         authorize(&client, question()).await.unwrap();
         assert!(acknowledged.is_subset(&users(&client, None).await.unwrap()));
     }
-    // Beyond the space that was counted last, and some ticks of every timer.
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    // The node must survive its background jobs failing to write.
+    marks::rounds(&cluster, &[2, 3, 4, 5], 2).await;
     assert!(status(&cluster.profile, 1).await.is_some(), "the node serves");
 
     fs::remove_file(mounted.at.join("ballast")).unwrap();
     eventually("writes are taken again", async || create(&client, "late").await.is_ok()).await;
     acknowledged.insert("late".to_owned());
     cluster.agree(&NODES).await;
-    let there = users(&client, Some(Mode::Strong(true))).await.unwrap();
+    let there = users_strong(&client).await;
     assert!(acknowledged.is_subset(&there), "{there:?}");
     acknowledged.extend(open);
     assert!(there.is_subset(&acknowledged), "{there:?}");
@@ -122,16 +119,11 @@ async fn a_node_with_a_full_disk_refuses_writes_decides_on_and_recovers() {
     drop(mounted);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_leader_with_a_full_disk_hands_over_and_writes_go_on() {
+/// Returns how long ten writes took after the disk filled up.
+async fn fill_the_leaders_disk() -> Duration {
     let mut cluster = Cluster::laid_out().await;
     let image = cluster.path().join("small.img");
-    let mounted = disk::make(&image, 256 * MIB)
-        .and_then(|()| disk::mount(&image, &cluster.path().join("small"), "noatime"));
-    let mounted = match mounted {
-        Ok(mounted) => mounted,
-        Err(why) => return disk::skipped("a_leader_with_a_full_disk", &why),
-    };
+    let mounted = disk::create(&image, 256 * MIB, &cluster.path().join("small"), "noatime");
     let data = mounted.at.join("store").to_str().unwrap().to_owned();
     cluster.configure(1, |settings| drop(settings.insert("data".to_owned(), Value::String(data))));
     cluster.start_all().await;
@@ -143,7 +135,7 @@ async fn a_leader_with_a_full_disk_hands_over_and_writes_go_on() {
         led.is_ok()
     })
     .await;
-    create(&client, "before").await.unwrap();
+    create_user(&client, "before").await;
 
     fill(&mounted.at, LEFT);
     let full = Instant::now();
@@ -151,8 +143,34 @@ async fn a_leader_with_a_full_disk_hands_over_and_writes_go_on() {
         let name = format!("after{n}");
         eventually("a write is taken", async || create(&client, &name).await.is_ok()).await;
     }
-    assert!(full.elapsed() < HANDED_OVER_MAX, "{:?}", full.elapsed());
+    let took = full.elapsed();
     // The node that is asked may hear of the last write later than its client.
-    assert!(users(&client, Some(Mode::Strong(true))).await.unwrap().contains("after9"));
+    assert!(users_strong(&client).await.contains("after9"));
     drop(cluster);
+    took
+}
+
+mod privileged {
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "integration tier"]
+    async fn a_node_with_a_full_disk_refuses_writes_decides_on_and_recovers() {
+        super::fill_the_only_voters_disk().await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "integration tier"]
+    async fn a_leader_with_a_full_disk_hands_over_and_writes_go_on() {
+        super::fill_the_leaders_disk().await;
+    }
+
+    mod release {
+        use std::time::Duration;
+
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "release check"]
+        async fn a_leader_with_a_full_disk_hands_over_within_ten_seconds() {
+            let took = crate::full_disk::fill_the_leaders_disk().await;
+            assert!(took < Duration::from_secs(10), "{took:?}");
+        }
+    }
 }

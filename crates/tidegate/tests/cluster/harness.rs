@@ -12,13 +12,12 @@ use std::{
 
 use http::uri::PathAndQuery;
 use prost::Message;
+use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
 use tempfile::TempDir;
-use tidegate_client::{Client, Credentials};
-use tidegate_model::version::APPLY_VERSION;
+use tidegate_client::{Client, Credentials, Operation, Retries, reason};
 use tidegate_proto::{
-    cluster::v1::DescribeClusterRequest,
-    cluster::v1::{Node, RegisterNodeRequest, RegisterNodeResponse},
+    cluster::v1::{Node, RegisterNodeRequest},
     common::v1::{Consistency, consistency::Mode},
     decision::v1::{AuthorizeRequest, AuthorizeResponse, Question},
     iam::v1::{
@@ -26,21 +25,26 @@ use tidegate_proto::{
         PutUserPolicyRequest, PutUserPolicyResponse,
     },
     propagation::v1::{GetReplicationStatusRequest, GetReplicationStatusResponse, GroupStatus},
+    sts::v1::GetCallerIdentityRequest,
 };
-use tokio::sync::{Mutex, MutexGuard};
 use tonic::{Request, Status};
+use tonic_types::StatusExt;
 
 /// The nodes of a development cluster; the first three vote.
 pub(crate) const NODES: [u64; 5] = [1, 2, 3, 4, 5];
-/// How long anything may take on a busy machine before it counts as never.
-pub(crate) const PATIENCE: Duration = Duration::from_secs(90);
+/// How long a test waits for a condition. Only a failing test gets near it.
+pub(crate) const TIMEOUT: Duration = Duration::from_secs(120);
+/// The deadline of a request that is expected to be rejected. It outlasts an election and a node's
+/// first attempt to forward the request.
+const REJECTION_DEADLINE: Duration = Duration::from_secs(4);
+/// The pause between two checks of a condition.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Five processes are enough for one machine: tests take turns.
-static TURN: Mutex<()> = Mutex::const_new(());
-
-/// Waits until no other test has a cluster.
-pub(crate) async fn turn() -> MutexGuard<'static, ()> {
-    TURN.lock().await
+/// Returns the seed in `TIDEGATE_TEST_SEED`, or else `default`, and prints it.
+pub(crate) fn seed_or(default: u64) -> u64 {
+    let seed = std::env::var("TIDEGATE_TEST_SEED").map_or(default, |seed| seed.parse().unwrap());
+    println!("TIDEGATE_TEST_SEED={seed}");
+    seed
 }
 
 #[derive(Clone, Deserialize)]
@@ -95,7 +99,6 @@ pub(crate) struct Cluster {
     pub(crate) profile: Profile,
     pub(crate) environment: Vec<(String, String)>,
     processes: BTreeMap<u64, Child>,
-    _turn: MutexGuard<'static, ()>,
 }
 
 impl Drop for Cluster {
@@ -125,17 +128,16 @@ pub(crate) fn tidegate() -> Command {
 impl Cluster {
     /// The files of a new cluster. Nothing runs yet.
     pub(crate) async fn laid_out() -> Self {
-        let turn = turn().await;
         let folder = tempfile::tempdir().unwrap();
-        let args = ["dev", "--base-port", "0", "--write-configs-only", "--data"];
-        assert!(tidegate().args(args).arg(folder.path()).status().unwrap().success());
+        let mut command = tokio::process::Command::from(tidegate());
+        command.args(["dev", "--base-port", "0", "--write-configs-only", "--data"]);
+        assert!(command.arg(folder.path()).status().await.unwrap().success());
         let profile = fs::read_to_string(folder.path().join("profile.toml")).unwrap();
         Self {
             profile: toml::from_str(&profile).unwrap(),
             folder,
             environment: Vec::new(),
             processes: BTreeMap::new(),
-            _turn: turn,
         }
     }
 
@@ -156,24 +158,6 @@ impl Cluster {
         }
     }
 
-    /// Waits until the five nodes have every group at the newest apply version.
-    pub(crate) async fn upgraded(&self) {
-        // An older build never gets there.
-        if tidegate().get_program() != env!("CARGO_BIN_EXE_tidegate") {
-            return;
-        }
-        for node in NODES {
-            eventually("every group is at the newest version", async || {
-                let client = self.client(node).await;
-                let said = client.send(&DescribeClusterRequest {}).await;
-                said.is_ok_and(|said| {
-                    said.groups.iter().all(|group| group.apply_version == APPLY_VERSION)
-                })
-            })
-            .await;
-        }
-    }
-
     pub(crate) fn path(&self) -> &Path {
         self.folder.path()
     }
@@ -184,6 +168,30 @@ impl Cluster {
 
     pub(crate) fn log(&self, node: u64) -> PathBuf {
         self.path().join(format!("n{node}.log"))
+    }
+
+    /// Counts the occurrences of `text` in a node's log, across restarts.
+    pub(crate) fn logged(&self, node: u64, text: &str) -> usize {
+        fs::read_to_string(self.log(node)).unwrap().matches(text).count()
+    }
+
+    /// Writes the certificate and configuration of another node, with ports of its own.
+    pub(crate) fn add_node(&self, node: u64, region: &str) {
+        let place = format!("{node}:{region}");
+        let done =
+            tidegate().args(["dev", "--add-node", &place, "--data"]).arg(self.path()).status();
+        assert!(done.unwrap().success());
+    }
+
+    /// Configures process number `copy` to run as node `original`, on other ports.
+    pub(crate) fn clone_config(&self, original: u64, copy: u64) {
+        self.add_node(copy, "us-east-1");
+        let mut settings = toml::Table::new();
+        self.configure(original, |original| settings.clone_from(original));
+        self.configure(copy, |copy| {
+            settings["listen"] = copy["listen"].clone();
+            *copy = settings;
+        });
     }
 
     /// Changes a node's settings.
@@ -227,8 +235,7 @@ impl Cluster {
 
     /// Sends `SIGTERM` and waits until the process has ended well.
     pub(crate) async fn stop(&mut self, node: u64) {
-        let told = Command::new("kill").arg(self.process(node).to_string()).status().unwrap();
-        assert!(told.success());
+        kill_process(Pid::from_child(&self.processes[&node]), Signal::TERM).unwrap();
         let mut ended = None;
         eventually("a node ends", async || {
             ended = self.processes.get_mut(&node).unwrap().try_wait().unwrap();
@@ -246,23 +253,23 @@ impl Cluster {
 
     /// Waits until a node answers, or has given up: then `false`.
     pub(crate) async fn serves_unless_it_ends(&mut self, node: u64) -> bool {
-        let start = Instant::now();
-        while start.elapsed() < PATIENCE {
-            if status(&self.profile, node).await.is_some() {
-                return true;
-            }
-            let ended = self.processes.get_mut(&node).unwrap().try_wait().unwrap();
-            if ended.is_some() {
-                return false;
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-        false
+        let mut serves = false;
+        eventually("a node serves or exits", async || {
+            serves = status(&self.profile, node).await.is_some();
+            serves || self.processes.get_mut(&node).unwrap().try_wait().unwrap().is_some()
+        })
+        .await;
+        serves
     }
 
     /// A connection to a node that serves.
     pub(crate) async fn client(&self, node: u64) -> Client {
-        self.profile.connect(node).await.unwrap()
+        self.client_at(self.profile.address(node)).await
+    }
+
+    /// Connects to the node at `address`, waiting until it accepts connections.
+    pub(crate) async fn client_at(&self, address: &str) -> Client {
+        until("a node accepts a connection", async || self.profile.connect_to(address).await).await
     }
 
     /// Registers and starts another node, waits until it has what the first one has, and gives its address.
@@ -273,10 +280,7 @@ impl Cluster {
     /// The same by way of another node than the first.
     pub(crate) async fn join_by(&mut self, by: u64, node: u64, region: &str) -> String {
         let home = self.client(by).await;
-        let place = format!("{node}:{region}");
-        let done =
-            tidegate().args(["dev", "--add-node", &place, "--data"]).arg(self.path()).status();
-        assert!(done.unwrap().success());
+        self.add_node(node, region);
         let mut listen = toml::Table::new();
         self.configure(node, |settings| listen = settings["listen"].as_table().unwrap().clone());
         let at = |name: &str| listen[name].as_str().unwrap().to_owned();
@@ -286,8 +290,7 @@ impl Cluster {
             peer_address: at("peer"),
             client_address: at("grpc"),
         };
-        let message = RegisterNodeRequest { request_id: place, node: Some(registered) };
-        let _registered: RegisterNodeResponse = call(&home, REGISTER, message).await.unwrap();
+        setup(&home, &RegisterNodeRequest { node: Some(registered), ..Default::default() }).await;
         self.start(node);
         let address = format!("https://{}", at("grpc"));
         eventually("the new node has what the others have", async || {
@@ -339,13 +342,70 @@ impl Cluster {
     }
 }
 
-/// Waits until it holds.
-pub(crate) async fn eventually(what: &str, mut holds: impl AsyncFnMut() -> bool) {
+/// Polls until `condition` is true. Fails the test after [`TIMEOUT`].
+pub(crate) async fn eventually(what: &str, mut condition: impl AsyncFnMut() -> bool) {
+    until(what, async || condition().await.then_some(())).await;
+}
+
+/// Polls until `probe` returns a value. Fails the test after [`TIMEOUT`].
+pub(crate) async fn until<T>(what: &str, mut probe: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
-    while !holds().await {
-        assert!(start.elapsed() < PATIENCE, "not within {PATIENCE:?}: {what}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
+    loop {
+        if let Some(value) = probe().await {
+            return value;
+        }
+        assert!(start.elapsed() < TIMEOUT, "not within {TIMEOUT:?}: {what}");
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
+}
+
+/// Sends a request that must succeed, retrying retryable errors under one request ID.
+///
+/// Returns once the node that was asked has applied the change, even if it is not the leader.
+pub(crate) async fn setup<O: Operation>(client: &Client, request: &O) -> O::Answer {
+    let retries = Retries {
+        tries_max: u32::MAX,
+        pause_max: POLL_INTERVAL,
+        all_max: TIMEOUT,
+        ..Retries::default()
+    };
+    let session = client.session().with_retries(retries);
+    let response = session.send(request).await.expect(O::PATH);
+    if O::token(&response).is_some() {
+        // The session sends the response's consistency token with this read.
+        session.send(&GetCallerIdentityRequest {}).await.expect(O::PATH);
+    }
+    response
+}
+
+/// Repeats a request while it fails in a way that an election or a slow node can cause.
+pub(crate) async fn retry<T>(
+    mut request: impl AsyncFnMut() -> Result<T, Status>,
+) -> Result<T, Status> {
+    let is_transient = |status: &Status| {
+        let transient = ["NO_QUORUM", "UNKNOWN_OUTCOME", "NOT_READY", "Unavailable", "Cancelled"];
+        transient.contains(&reason(status).0.as_str())
+    };
+    until("a request has a definite outcome", async || {
+        Some(request().await).filter(|result| !result.as_ref().is_err_and(is_transient))
+    })
+    .await
+}
+
+/// Returns the error with which a node rejects a request that it cannot serve by a short deadline.
+pub(crate) async fn rejection<O>(client: &Client, message: &O) -> Status
+where
+    O: Operation<Answer: 'static> + 'static,
+{
+    until("the node rejects the request", async || {
+        let mut request = client.sign(O::PATH, message.clone()).unwrap();
+        request.set_timeout(REJECTION_DEADLINE);
+        let status = send::<_, O::Answer>(client, O::PATH, request).await.err();
+        let status = status.expect("the request should have been rejected");
+        // On a slow machine the deadline can expire before the node's response arrives.
+        status.get_details_error_info().is_some().then_some(status)
+    })
+    .await
 }
 
 /// One call, signed.
@@ -379,7 +439,6 @@ pub(crate) const CREATE_USER: &str = "/tidegate.iam.v1.IamService/CreateUser";
 pub(crate) const LIST_USERS: &str = "/tidegate.iam.v1.IamService/ListUsers";
 pub(crate) const PUT_USER_POLICY: &str = "/tidegate.iam.v1.IamService/PutUserPolicy";
 pub(crate) const AUTHORIZE: &str = "/tidegate.decision.v1.DecisionService/Authorize";
-const REGISTER: &str = "/tidegate.cluster.v1.ClusterService/RegisterNode";
 pub(crate) const STATUS: &str = "/tidegate.propagation.v1.PropagationService/GetReplicationStatus";
 
 /// The request that makes a user; its name is the request's id as well, so that a retry is one.
@@ -396,20 +455,37 @@ pub(crate) async fn create(client: &Client, name: &str) -> Result<CreateUserResp
     call(client, CREATE_USER, user(name)).await
 }
 
+/// Creates a user as a [`setup`] step.
+pub(crate) async fn create_user(client: &Client, name: &str) -> CreateUserResponse {
+    setup(client, &user(name)).await
+}
+
+fn policy(user: &str, document: &str) -> PutUserPolicyRequest {
+    PutUserPolicyRequest {
+        user_name: user.to_owned(),
+        policy_name: "inline".to_owned(),
+        policy_document: document.to_owned(),
+        request_id: tidegate_client::request_id(),
+        validate_only: false,
+    }
+}
+
+/// Sets a user's inline policy as a [`setup`] step.
+pub(crate) async fn set_policy(
+    client: &Client,
+    user: &str,
+    document: &str,
+) -> PutUserPolicyResponse {
+    setup(client, &policy(user, document)).await
+}
+
 /// Gives a user an inline policy.
 pub(crate) async fn put_policy(
     client: &Client,
     user: &str,
     document: &str,
 ) -> Result<PutUserPolicyResponse, Status> {
-    let message = PutUserPolicyRequest {
-        user_name: user.to_owned(),
-        policy_name: "inline".to_owned(),
-        policy_document: document.to_owned(),
-        request_id: format!("{:032x}", rand::random::<u128>()),
-        validate_only: false,
-    };
-    call(client, PUT_USER_POLICY, message).await
+    call(client, PUT_USER_POLICY, policy(user, document)).await
 }
 
 /// Whether the caller may list buckets: any question will do.
@@ -447,6 +523,11 @@ pub(crate) async fn users(client: &Client, mode: Option<Mode>) -> Result<BTreeSe
             return Ok(all);
         }
     }
+}
+
+/// Returns the names of all users from a strongly consistent read.
+pub(crate) async fn users_strong(client: &Client) -> BTreeSet<String> {
+    retry(async || users(client, Some(Mode::Strong(true))).await).await.unwrap()
 }
 
 /// How a node stands, if it answers.

@@ -2,7 +2,7 @@
 
 use std::process::Output;
 
-use crate::harness::{Cluster, NODES, create, eventually, tidegate};
+use crate::harness::{Cluster, NODES, create_user, eventually, tidegate};
 
 /// Makes a token for a node.
 fn token(cluster: &Cluster, node: &str, more: &[&str]) -> Output {
@@ -23,15 +23,13 @@ fn refusal(cluster: &Cluster, node: u64, token: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_node_joins_by_itself_with_a_token_that_is_good_for_it_alone() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
-    eventually("a user is made", async || create(&home, "ada").await.is_ok()).await;
+    create_user(&home, "ada").await;
     for node in [6, 7] {
-        let place = format!("{node}:us-east-1");
-        let done =
-            tidegate().args(["dev", "--add-node", &place, "--data"]).arg(cluster.path()).status();
-        assert!(done.unwrap().success());
+        cluster.add_node(node, "us-east-1");
         cluster.configure(node, |settings| drop(settings.remove("peers")));
     }
 

@@ -1,47 +1,44 @@
 //! Five real processes, writes under way, `kill -9` of one node after the other, of each in turn, and of all at once: nothing that was
 //! acknowledged may be missing on any node afterwards, and all states must be equal.
-//!
-//! `TIDEGATE_KILL_ROUNDS=20 cargo test --release -p tidegate --test cluster kill_nine -- --nocapture` is the long form.
 
 use std::{
     collections::BTreeSet,
-    env,
-    sync::{
-        Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::{Arc, Mutex},
     time::Duration,
 };
 
-use crate::audit::{self, Sessions};
-use crate::flood::{self, Flood};
-use crate::harness::{Cluster, NODES, Profile, create, eventually, users};
+use rand::{Rng, SeedableRng, rngs::StdRng};
+use tokio::task::JoinSet;
+
+use crate::{
+    audit::{self, Sessions},
+    flood::{self, Flood},
+    harness::{Cluster, NODES, Profile, create, eventually, seed_or, users},
+};
 
 /// Writers that create users until they are told to stop, each through any node.
 pub(crate) struct Writers {
-    stop: Arc<AtomicBool>,
     acknowledged: Arc<Mutex<BTreeSet<String>>>,
-    tasks: Vec<tokio::task::JoinHandle<()>>,
+    tasks: JoinSet<()>,
 }
 
 impl Writers {
     /// Four of them, through these nodes.
     pub(crate) fn start(profile: &Profile, nodes: &'static [u64], prefix: &str) -> Self {
-        let (stop, acknowledged) =
-            (Arc::<AtomicBool>::default(), Arc::<Mutex<BTreeSet<String>>>::default());
+        let acknowledged = Arc::<Mutex<BTreeSet<String>>>::default();
         let tasks = (0..4)
             .map(|w| {
-                let (stop, acknowledged) = (Arc::clone(&stop), Arc::clone(&acknowledged));
-                tokio::spawn(write(
-                    profile.clone(),
-                    nodes,
-                    format!("{prefix}{w}"),
-                    stop,
-                    acknowledged,
-                ))
+                write(profile.clone(), nodes, format!("{prefix}{w}"), Arc::clone(&acknowledged))
             })
             .collect();
-        Self { stop, acknowledged, tasks }
+        Self { acknowledged, tasks }
+    }
+
+    /// Waits until `count` more writes are acknowledged.
+    pub(crate) async fn advance(&self, count: usize) {
+        let total = || self.acknowledged.lock().unwrap().len();
+        let target = total() + count;
+        eventually("more writes are acknowledged", async || total() >= target).await;
     }
 
     /// What was acknowledged until now.
@@ -50,12 +47,9 @@ impl Writers {
     }
 
     /// What was acknowledged in all.
-    pub(crate) async fn stop(self) -> BTreeSet<String> {
-        self.stop.store(true, Ordering::Relaxed);
-        for task in self.tasks {
-            task.await.unwrap();
-        }
-        self.acknowledged.lock().unwrap().clone()
+    pub(crate) async fn stop(mut self) -> BTreeSet<String> {
+        self.tasks.shutdown().await;
+        self.acknowledged()
     }
 }
 
@@ -63,11 +57,9 @@ async fn write(
     profile: Profile,
     nodes: &[u64],
     prefix: String,
-    stop: Arc<AtomicBool>,
     acknowledged: Arc<Mutex<BTreeSet<String>>>,
 ) {
-    let mut n = 0;
-    while !stop.load(Ordering::Relaxed) {
+    for n in 0.. {
         let name = format!("{prefix}-{n}");
         // Whoever got no answer asks another node under the same request id.
         for attempt in 0..50 {
@@ -77,91 +69,108 @@ async fn write(
                 acknowledged.lock().unwrap().insert(name.clone());
                 break;
             }
-            if stop.load(Ordering::Relaxed) {
-                return;
-            }
+
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        n += 1;
     }
 }
 
-/// Everything acknowledged is on every node, and all are equal.
-async fn check(cluster: &Cluster, wanted: &BTreeSet<String>) {
+/// Checks that every node has each acknowledged write and its audit record, and that all agree.
+async fn check(cluster: &Cluster, wanted: &BTreeSet<String>, sessions: &BTreeSet<String>) {
     for node in NODES {
         eventually("every acknowledged write is on every node", async || {
             let Some(client) = cluster.profile.connect(node).await else { return false };
             users(&client, None).await.is_ok_and(|have| wanted.is_subset(&have))
         })
         .await;
+        audit::has_all(cluster, node, wanted, sessions).await;
     }
     cluster.agree(&NODES).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
-    let rounds: usize =
-        env::var("TIDEGATE_KILL_ROUNDS").ok().and_then(|r| r.parse().ok()).unwrap_or(3);
+/// Kills and restarts a random node under load, `rounds` times.
+async fn kill_random_nodes(rounds: usize) {
+    let mut random = StdRng::seed_from_u64(seed_or(rand::random()));
     let mut cluster = Cluster::running().await;
     let writers = Writers::start(&cluster.profile, &NODES, "w");
     for round in 0..rounds {
-        tokio::time::sleep(Duration::from_millis(300 + rand::random::<u64>() % 1_500)).await;
+        writers.advance(random.random_range(11..50)).await;
         // The first round takes a voter, which may well lead.
         let among = if round == 0 { 3 } else { 5 };
-        let victim = 1 + rand::random::<u64>() % among;
+        let victim = random.random_range(1..=among);
         cluster.kill_nine(victim);
-        tokio::time::sleep(Duration::from_millis(rand::random::<u64>() % 1_500)).await;
+        // The node comes back either at once, or after the others have moved on.
+        if random.random() {
+            writers.advance(random.random_range(1..30)).await;
+        }
         cluster.start(victim);
         cluster.serves(victim).await;
         let so_far = writers.acknowledged().len();
         println!("round {round}: n{victim} was killed, {so_far} writes are acknowledged");
     }
-    eventually("enough writes are acknowledged", async || {
-        writers.acknowledged().len() > 10 * rounds
-    })
-    .await;
+    writers.advance(1).await;
     let wanted = writers.stop().await;
-    check(&cluster, &wanted).await;
+    check(&cluster, &wanted, &BTreeSet::new()).await;
     println!(
         "{} acknowledged writes, none missing on any of five nodes, digests equal",
         wanted.len()
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn each_node_in_turn_and_then_all_at_once_come_back() {
+/// Kills each node in turn and then all at once, under `flood_writers` extra writers.
+async fn kill_each_node_then_all(flood_writers: usize) {
     let mut cluster = Cluster::running().await;
     let sessions = Sessions::start(&cluster, &NODES, "web").await;
-    let flood = Flood::start(&cluster, 4, "flood").await;
+    let flood = Flood::start(&cluster, 4, "flood", flood_writers).await;
     let writers = Writers::start(&cluster.profile, &NODES, "t");
     for victim in NODES {
         cluster.kill_nine(victim);
-        tokio::time::sleep(Duration::from_millis(rand::random::<u64>() % 300)).await;
+
         cluster.start(victim);
         cluster.serves(victim).await;
         // A leader may have gone: the next goes only once there is one again.
-        let so_far = writers.acknowledged().len();
-        eventually("writes go on after one node was killed", async || {
-            writers.acknowledged().len() > so_far
-        })
-        .await;
+        writers.advance(1).await;
     }
     for node in NODES {
         cluster.kill_nine(node);
     }
     let before = writers.acknowledged().len();
     cluster.start_all().await;
-    eventually("writes go on after all nodes were killed", async || {
-        writers.acknowledged().len() > before
-    })
-    .await;
+    writers.advance(1).await;
     let wanted = writers.stop().await;
     let (issued, flooded) = (sessions.issued(), flood.acknowledged());
     drop((sessions, flood));
+    check(&cluster, &wanted, &issued).await;
     for node in NODES {
-        audit::has_all(&cluster, node, &wanted, &issued).await;
         flood::has_all(&cluster, node, &flooded).await;
     }
-    check(&cluster, &wanted).await;
     println!("{} acknowledged writes, {before} of them before all nodes were killed", wanted.len());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn nothing_acknowledged_is_lost_when_nodes_are_killed() {
+    kill_random_nodes(2).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn each_node_in_turn_and_then_all_at_once_come_back() {
+    kill_each_node_then_all(0).await;
+}
+
+mod release {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "release check"]
+    async fn nothing_acknowledged_is_lost_in_twenty_kills() {
+        kill_random_nodes(20).await;
+    }
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "release check"]
+    async fn nothing_acknowledged_is_lost_under_a_flood() {
+        kill_each_node_then_all(flood::WRITERS).await;
+    }
 }

@@ -1,11 +1,21 @@
-//! Real processes under faults: what was acknowledged stays, what can't be promised is refused by name, and all nodes agree again
-//! afterwards. One cluster runs at a time.
+//! Clusters of real processes under faults: acknowledged writes survive, requests that cannot be
+//! served are rejected with a reason, and all nodes converge afterwards.
 //!
-//! The long forms: `TIDEGATE_KILL_ROUNDS=20` for `kill_nine`, `TIDEGATE_POWER_ROUNDS=10` for `power_cut`, `TIDEGATE_CUT_SECONDS=600`
-//! for `alone`, `TIDEGATE_MISTAKE_SEED=7` for another order of `mistakes`.
+//! Each test has its own cluster, so tests run in parallel.
+//!
+//! | tests | command |
+//! |---|---|
+//! | smoke tests | `cargo test --workspace --test cluster` |
+//! | integration tier | `... -- --ignored --skip release:: --test-threads=4` |
+//! | release checks: timings and long runs | `... --release -- --ignored release:: --test-threads=1` |
+//!
+//! Tests with `privileged::` in their path need root, loop devices and e2fsprogs. Randomized tests
+//! print their seed and read it from `TIDEGATE_TEST_SEED`. `TIDEGATE_PROGRAM` selects another
+//! `tidegate` binary.
 
 #![expect(
     clippy::unwrap_used,
+    clippy::expect_used,
     clippy::indexing_slicing,
     reason = "a test may stop where it stands"
 )]
@@ -29,6 +39,7 @@ mod full_disk;
 mod harness;
 mod join;
 mod kill_nine;
+mod marks;
 mod membership;
 mod mistakes;
 mod moves;
@@ -39,6 +50,7 @@ mod recover;
 mod relearn;
 mod replaced;
 mod secrets;
+mod smoke;
 mod stopping;
 mod strangers;
 mod taken_over;

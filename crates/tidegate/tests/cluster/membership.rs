@@ -3,12 +3,10 @@
 
 use std::time::Duration;
 
-use tidegate_client::{Client, Receipt};
+use tidegate_client::{Client, Receipt, request_id};
 use tidegate_proto::{
-    cluster::v1::{
-        DescribeClusterRequest, DescribeClusterResponse, Link, SetLinkRequest, SetLinkResponse,
-    },
-    iam::v1::{DeleteUserRequest, DeleteUserResponse},
+    cluster::v1::{DescribeClusterRequest, Link, SetLinkRequest, SetLinkResponse},
+    iam::v1::DeleteUserRequest,
     membership::v1::{
         DescribeMembershipRequest, DescribeMembershipResponse, DrainNodeRequest, DrainNodeResponse,
         EvictNodeRequest, EvictNodeResponse, RetireNodeRequest, RetireNodeResponse,
@@ -21,15 +19,15 @@ use tidegate_proto::{
 };
 use tonic::{Code, Status};
 
-use crate::harness::{Cluster, NODES, call, create, eventually, status, users};
+use crate::harness::{
+    Cluster, NODES, call, create, create_user, eventually, retry, setup, status, users,
+};
 
 const MEMBERS: &str = "/tidegate.membership.v1.MembershipService/DescribeMembership";
 const DRAIN: &str = "/tidegate.membership.v1.MembershipService/DrainNode";
 const RETIRE: &str = "/tidegate.membership.v1.MembershipService/RetireNode";
 const EVICT: &str = "/tidegate.membership.v1.MembershipService/EvictNode";
 const TRANSFER: &str = "/tidegate.membership.v1.MembershipService/TransferLeader";
-const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
-const DELETE_USER: &str = "/tidegate.iam.v1.IamService/DeleteUser";
 const SET_LINK: &str = "/tidegate.cluster.v1.ClusterService/SetLink";
 const QUARANTINES: &str = "/tidegate.region.v1.QuarantineService/ListQuarantines";
 /// The node of the last region, which stands alone.
@@ -42,11 +40,13 @@ async fn leaders(cluster: &Cluster, at: u64) -> Vec<String> {
 }
 
 async fn drain(client: &Client, id: u64, end: bool) -> Result<DrainNodeResponse, Status> {
-    call(client, DRAIN, DrainNodeRequest { id, end, ..DrainNodeRequest::default() }).await
+    let request = DrainNodeRequest { id, end, request_id: request_id() };
+    retry(async || call(client, DRAIN, request.clone()).await).await
 }
 
 async fn evict(client: &Client, id: u64) -> Result<EvictNodeResponse, Status> {
-    call(client, EVICT, EvictNodeRequest { id, ..EvictNodeRequest::default() }).await
+    let request = EvictNodeRequest { id, request_id: request_id() };
+    retry(async || call(client, EVICT, request.clone()).await).await
 }
 
 /// The nodes and their states, as a node knows them.
@@ -69,13 +69,14 @@ async fn cut(cluster: &Cluster) {
                 let (from_region, to_region) = (from.to_owned(), to.to_owned());
                 let link = Link { from_region, to_region, partitioned: true, ..Link::default() };
                 let message = SetLinkRequest { link: Some(link) };
-                let _done: SetLinkResponse = call(&client, SET_LINK, message).await.unwrap();
+                setup(&client, &message).await;
             }
         }
     }
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn leaders_go_where_they_are_told_and_away_from_who_is_drained() {
     let cluster = Cluster::running().await;
     let asked = cluster.client(4).await;
@@ -123,6 +124,7 @@ async fn leaders_go_where_they_are_told_and_away_from_who_is_drained() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_voter_leaves_and_another_takes_its_place() {
     let mut cluster = Cluster::running().await;
     let joined = cluster.join(6, "eu-central-1").await;
@@ -137,11 +139,10 @@ async fn a_voter_leaves_and_another_takes_its_place() {
         assert!(refused.message().contains(why), "{}", refused.message());
     }
     let third = cluster.client(3).await;
-    let before = create(&third, "before").await;
-    let _left: RetireNodeResponse = call(&home, RETIRE, retire(3, 6)).await.unwrap();
+    create_user(&third, "before").await;
+    setup(&home, &retire(3, 6)).await;
     eventually("it is out", async || !knows(&home, 3).await).await;
-    let described: DescribeClusterResponse =
-        call(&home, DESCRIBE, DescribeClusterRequest {}).await.unwrap();
+    let described = setup(&home, &DescribeClusterRequest {}).await;
     for group in described.groups {
         assert_eq!((group.voters, group.leaving.len()), (vec![1, 2, 6], 0));
     }
@@ -151,21 +152,22 @@ async fn a_voter_leaves_and_another_takes_its_place() {
     .await;
     cluster.kill_nine(3);
     eventually("the others write", async || create(&home, "after").await.is_ok()).await;
-    let sixth = cluster.profile.connect_to(&joined).await.unwrap();
+    let sixth = cluster.client_at(&joined).await;
     eventually("the new voter has all", async || {
         let there = users(&sixth, None).await.unwrap_or_default();
-        there.contains("after") && (before.is_err() || there.contains("before"))
+        there.contains("after") && there.contains("before")
     })
     .await;
     cluster.agree(&[1, 2, 4, 5]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn who_was_evicted_hands_over_what_it_alone_had_and_begins_anew() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
     for name in ["ada", "bob"] {
-        eventually("a user is made", async || create(&home, name).await.is_ok()).await;
+        create_user(&home, name).await;
     }
     cluster.agree(&NODES).await;
     let refused = evict(&home, 2).await.unwrap_err();
@@ -188,7 +190,7 @@ async fn who_was_evicted_hands_over_what_it_alone_had_and_begins_anew() {
     assert!(matches!(first, Some(Receipt::Accepted(_))));
     drop(receipts);
     let delete = DeleteUserRequest { user_name: "bob".to_owned(), ..DeleteUserRequest::default() };
-    let _gone: DeleteUserResponse = call(&home, DELETE_USER, delete).await.unwrap();
+    setup(&home, &delete).await;
     evict(&home, ALONE).await.unwrap();
     eventually("nobody knows it", async || !knows(&home, ALONE).await).await;
     assert!(users(&alone, None).await.unwrap().contains("bob"), "it knows of nothing");
@@ -219,7 +221,7 @@ async fn who_was_evicted_hands_over_what_it_alone_had_and_begins_anew() {
     // Killed instead of cut off, it finds out when it starts.
     cluster.kill_nine(ALONE);
     evict(&home, ALONE).await.unwrap();
-    eventually("a user is made", async || create(&home, "cleo").await.is_ok()).await;
+    create_user(&home, "cleo").await;
     cluster.start(ALONE);
     eventually("it is back", async || knows(&home, ALONE).await).await;
     cluster.agree(&NODES).await;

@@ -3,8 +3,7 @@
 
 use std::{
     collections::BTreeSet,
-    env, fs,
-    net::TcpListener,
+    fs,
     path::Path,
     sync::{
         Arc,
@@ -14,12 +13,14 @@ use std::{
 };
 
 use rand::{Rng, SeedableRng, rngs::StdRng, seq::SliceRandom};
+use tidegate_client::Client;
 
 use crate::{
-    copies::{HEARD, copy, folder},
+    copies::{copy, folder},
     disk,
     full_disk::fill,
-    harness::{Cluster, NODES, Profile, create, eventually},
+    harness::{Cluster, NODES, create, eventually, seed_or},
+    marks,
     replaced::{has, replace_disk, votes_again, write},
 };
 
@@ -37,12 +38,18 @@ enum Mistake {
     Drill,
 }
 
+const OPERATOR_MISTAKES: [Mistake; 5] =
+    [Mistake::Replaced, Mistake::Old, Mistake::Swapped, Mistake::WrongKey, Mistake::Drill];
+/// These need a loop device.
+const DISK_FAULTS: [Mistake; 2] = [Mistake::Full, Mistake::ReadOnly];
+
 /// Creates users by way of a node that stays. Gives those that were acknowledged.
-async fn load(profile: Profile, stop: Arc<AtomicBool>) -> BTreeSet<String> {
-    let (client, mut made) = (profile.connect(4).await.unwrap(), BTreeSet::new());
+async fn load(client: Client, stop: Arc<AtomicBool>) -> BTreeSet<String> {
+    let mut made = BTreeSet::new();
     for number in (0..4_000).take_while(|_| !stop.load(Ordering::Relaxed)) {
         let name = format!("load{number}");
         made.extend(create(&client, &name).await.is_ok().then_some(name));
+        // Paces the load.
         tokio::time::sleep(Duration::from_millis(30)).await;
     }
     made
@@ -70,20 +77,9 @@ async fn ends_with(cluster: &mut Cluster, node: u64, words: &str) {
 /// Starts copies of all nodes on other ports. The copies are as old as the cluster's first restart.
 async fn drill(cluster: &mut Cluster) {
     for node in NODES {
-        fs::copy(cluster.config(node), cluster.config(COPY + node)).unwrap();
+        cluster.clone_config(node, COPY + node);
         set(cluster, COPY + node, "data", &cluster.path().join(format!("drill{node}")));
-        cluster.configure(COPY + node, |settings| {
-            for (_, at) in
-                settings["listen"].as_table_mut().unwrap().iter_mut().filter(|(_, at)| at.is_str())
-            {
-                *at = TcpListener::bind("127.0.0.1:0")
-                    .unwrap()
-                    .local_addr()
-                    .unwrap()
-                    .to_string()
-                    .into();
-            }
-        });
+
         cluster.start(COPY + node);
     }
     for node in NODES {
@@ -103,11 +99,7 @@ async fn on_a_bad_disk(
         cluster.path().join(format!("{name}.img")),
         cluster.path().join(name),
     );
-    let mount = || disk::mount(&image, &at, "errors=remount-ro");
-    let mounted = match disk::make(&image, 256 << 20).and_then(|()| mount()) {
-        Ok(mounted) => mounted,
-        Err(why) => return disk::skipped(name, &why),
-    };
+    let mounted = disk::create(&image, 256 << 20, &at, "errors=remount-ro");
     copy(&data, &at.join("store"));
     // A freeze makes the copy durable.
     disk::while_frozen(&mounted, || {});
@@ -118,14 +110,14 @@ async fn on_a_bad_disk(
     write(cluster, 4, name).await;
     cluster.kill_nine(node);
     drop(mounted);
-    let _mounted = mount().unwrap();
+    let _mounted = disk::mount(&image, &at, "errors=remount-ro").unwrap();
     copy(&at.join("store"), &data);
     set(cluster, node, "data", &data);
 }
 
 async fn make(cluster: &mut Cluster, mistake: Mistake, node: u64) {
     if matches!(mistake, Mistake::Drill) {
-        tokio::time::sleep(HEARD).await;
+        marks::rounds(cluster, &NODES, 1).await;
         return drill(cluster).await;
     }
     cluster.kill_nine(node);
@@ -152,13 +144,11 @@ async fn make(cluster: &mut Cluster, mistake: Mistake, node: u64) {
     votes_again(cluster, node).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_mistake_with_one_store_at_a_time_loses_a_write() {
-    use Mistake::{Drill, Full, Old, ReadOnly, Replaced, Swapped, WrongKey};
-    let seed = env::var("TIDEGATE_MISTAKE_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let mut random = StdRng::seed_from_u64(seed);
+/// Makes each of `mistakes` once, in a random order, on a random voter.
+async fn make_all(mut mistakes: Vec<Mistake>, default_seed: u64) {
+    let mut random = StdRng::seed_from_u64(seed_or(default_seed));
     let mut cluster = Cluster::running().await;
-    tokio::time::sleep(HEARD).await;
+    marks::rounds(&cluster, &NODES, 1).await;
     for node in NODES {
         cluster.kill_nine(node);
     }
@@ -167,11 +157,10 @@ async fn no_mistake_with_one_store_at_a_time_loses_a_write() {
     }
     cluster.start_all().await;
     let stop = Arc::new(AtomicBool::new(false));
-    let load = tokio::spawn(load(cluster.profile.clone(), Arc::clone(&stop)));
-    tokio::time::sleep(HEARD).await;
-    let mut mistakes = [Replaced, Old, Swapped, WrongKey, Full, ReadOnly, Drill];
+    let load = tokio::spawn(load(cluster.client(4).await, Arc::clone(&stop)));
+    marks::persisted(&cluster, &NODES).await;
     mistakes.shuffle(&mut random);
-    for mistake in mistakes {
+    for &mistake in &mistakes {
         let node = random.random_range(1..=3);
         eprintln!("{mistake:?} at n{node}");
         make(&mut cluster, mistake, node).await;
@@ -183,4 +172,30 @@ async fn no_mistake_with_one_store_at_a_time_loses_a_write() {
         eventually("every write is there", async || has(&cluster, node, &acknowledged).await).await;
     }
     cluster.agree(&NODES).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn no_mistake_with_one_store_at_a_time_loses_a_write() {
+    make_all(OPERATOR_MISTAKES.to_vec(), 1).await;
+}
+
+mod privileged {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "integration tier"]
+    async fn a_full_or_read_only_disk_on_one_voter_loses_no_write() {
+        make_all(DISK_FAULTS.to_vec(), 1).await;
+    }
+
+    mod release {
+        use super::*;
+
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "release check"]
+        async fn mistakes_and_disk_faults_in_a_random_order_lose_no_write() {
+            make_all([&OPERATOR_MISTAKES[..], &DISK_FAULTS].concat(), rand::random()).await;
+        }
+    }
 }

@@ -5,7 +5,7 @@ use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -14,24 +14,47 @@ use tidegate_proto::{
     common::v1::{AtLeastAsFresh, Consistency, ResponseMetadata, consistency::Mode},
     decision::v1::Effect,
     membership::v1::{
-        AddGroupRequest, AddGroupResponse, DescribeMembershipRequest, DescribeMembershipResponse,
-        MoveAccountRequest, MoveAccountResponse,
+        AddGroupRequest, DescribeMembershipRequest, DescribeMembershipResponse, MoveAccountRequest,
+        MoveAccountResponse,
     },
 };
 use tonic::Code;
 
 use crate::harness::{
-    Cluster, NODES, Profile, authorize, call, create, eventually, put_policy, question, status,
-    users,
+    Cluster, NODES, Profile, authorize, call, create, create_user, eventually, put_policy,
+    question, setup, status, until, users, users_strong,
 };
 
 const MEMBERS: &str = "/tidegate.membership.v1.MembershipService/DescribeMembership";
-const ADD_GROUP: &str = "/tidegate.membership.v1.MembershipService/AddGroup";
 const MOVE: &str = "/tidegate.membership.v1.MembershipService/MoveAccount";
 const ACCOUNT: &str = "000000000001";
 
 /// What one writer was told: name, id and metadata of each user, in its order.
 type Made = Vec<(String, String, ResponseMetadata)>;
+
+const WRITERS: usize = 3;
+
+/// State shared between the test and its load generators.
+#[derive(Default)]
+struct Load {
+    stop: AtomicBool,
+    /// Acknowledged writes of each writer.
+    written: [AtomicUsize; WRITERS],
+    /// Decisions checked at a consistency token.
+    checked: AtomicUsize,
+}
+
+impl Load {
+    /// Waits until every generator has completed a few more requests.
+    async fn advance(&self) {
+        let counters = self.written.iter().chain([&self.checked]);
+        let targets: Vec<_> = counters.map(|c| (c, c.load(Ordering::Relaxed) + 4)).collect();
+        eventually("the load makes progress", async || {
+            targets.iter().all(|(counter, target)| counter.load(Ordering::Relaxed) >= *target)
+        })
+        .await;
+    }
+}
 
 fn token(metadata: Option<ResponseMetadata>) -> Mode {
     let tokens = metadata.into_iter().map(|m| m.token).collect();
@@ -39,9 +62,9 @@ fn token(metadata: Option<ResponseMetadata>) -> Mode {
 }
 
 /// Makes users at all nodes in turn until it is told to stop. Each is tried, at the next node, until it is acknowledged.
-async fn write(profile: Profile, writer: usize, stop: Arc<AtomicBool>) -> Made {
+async fn write(profile: Profile, writer: usize, load: Arc<Load>) -> Made {
     let (mut made, mut turn) = (Made::new(), writer);
-    while !stop.load(Ordering::Relaxed) {
+    while !load.stop.load(Ordering::Relaxed) {
         let name = format!("w{writer}-{}", made.len());
         loop {
             turn += 1;
@@ -51,6 +74,7 @@ async fn write(profile: Profile, writer: usize, stop: Arc<AtomicBool>) -> Made {
                 Ok(done) => {
                     let id = done.user.unwrap().user_id;
                     made.push((name, id, done.metadata.unwrap()));
+                    load.written[writer].fetch_add(1, Ordering::Relaxed);
                     break;
                 }
                 Err(error) => assert_ne!(error.code(), Code::AlreadyExists, "{name}: {error}"),
@@ -62,9 +86,9 @@ async fn write(profile: Profile, writer: usize, stop: Arc<AtomicBool>) -> Made {
 }
 
 /// Grants and revokes in turn, and asks another node each time whether it decides so, with the token of the change.
-async fn toggle(profile: Profile, stop: Arc<AtomicBool>) -> usize {
-    let (mut turn, mut checked) = (0, 0);
-    while !stop.load(Ordering::Relaxed) {
+async fn toggle(profile: Profile, load: Arc<Load>) {
+    let mut turn = 0;
+    while !load.stop.load(Ordering::Relaxed) {
         turn += 1;
         let wanted = if turn % 2 == 0 { "Allow" } else { "Deny" };
         let document = format!(
@@ -89,10 +113,9 @@ async fn toggle(profile: Profile, stop: Arc<AtomicBool>) -> usize {
             let effect = answer.answer.unwrap().effect();
             let expected = if wanted == "Allow" { Effect::Allow } else { Effect::ExplicitDeny };
             assert_eq!(effect, expected, "n{node} at the token of change {turn}");
-            checked += 1;
+            load.checked.fetch_add(1, Ordering::Relaxed);
         }
     }
-    checked
 }
 
 /// Moves the account, and waits until every node knows that it has.
@@ -123,38 +146,39 @@ async fn settled(cluster: &Cluster, nodes: &[u64]) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn an_account_moves_under_load_and_nobody_loses_anything() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
-    eventually("a user is made", async || create(&home, "toggled").await.is_ok()).await;
-    let added: AddGroupResponse =
-        call(&home, ADD_GROUP, AddGroupRequest { voters: vec![4], ..AddGroupRequest::default() })
-            .await
-            .unwrap();
+    create_user(&home, "toggled").await;
+    let added =
+        setup(&home, &AddGroupRequest { voters: vec![4], ..AddGroupRequest::default() }).await;
     assert_eq!(added.region, "us-east-1");
 
-    let stop = Arc::new(AtomicBool::new(false));
-    let writers: Vec<_> = (0..3)
-        .map(|n| tokio::spawn(write(cluster.profile.clone(), n, Arc::clone(&stop))))
+    let load = Arc::new(Load::default());
+    let writers: Vec<_> = (0..WRITERS)
+        .map(|n| tokio::spawn(write(cluster.profile.clone(), n, Arc::clone(&load))))
         .collect();
-    let toggler = tokio::spawn(toggle(cluster.profile.clone(), Arc::clone(&stop)));
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    let toggler = tokio::spawn(toggle(cluster.profile.clone(), Arc::clone(&load)));
+    load.advance().await;
     // To another home region, while who leads the old group dies in the middle of it; and back to another group.
-    let leader = status(&cluster.profile, 1).await.unwrap().groups[1].leader.clone();
-    let leader: u64 = leader.trim_start_matches('n').parse().unwrap();
+    let leader: u64 = until("the group has a leader", async || {
+        status(&cluster.profile, 1).await?.groups[1].leader.trim_start_matches('n').parse().ok()
+    })
+    .await;
     moved(&cluster, added.group, leader % 3 + 1).await;
     cluster.kill_nine(leader);
     let rest: Vec<u64> = NODES.into_iter().filter(|n| *n != leader).collect();
-    tokio::time::sleep(Duration::from_secs(2)).await;
+    load.advance().await;
     cluster.start(leader);
     settled(&cluster, &NODES).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
+    load.advance().await;
     moved(&cluster, 2, rest[0]).await;
     settled(&cluster, &NODES).await;
     moved(&cluster, 1, rest[1]).await;
     settled(&cluster, &NODES).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    stop.store(true, Ordering::Relaxed);
+    load.advance().await;
+    load.stop.store(true, Ordering::Relaxed);
 
     let mut all = Vec::new();
     for writer in writers {
@@ -167,7 +191,8 @@ async fn an_account_moves_under_load_and_nobody_loses_anything() {
         assert!(made.len() > 10, "only {} writes", made.len());
         all.extend(made);
     }
-    let checked = toggler.await.unwrap();
+    toggler.await.unwrap();
+    let checked = load.checked.load(Ordering::Relaxed);
     assert!(checked > 10, "only {checked} decisions at tokens");
     let distinct: BTreeSet<u64> = all.iter().map(|(.., m)| m.revision).collect();
     assert_eq!(distinct.len(), all.len(), "no revision was given twice");
@@ -175,7 +200,7 @@ async fn an_account_moves_under_load_and_nobody_loses_anything() {
     // Each request, sent again, is the one that was done, in whichever group: nothing was done twice.
     let home = cluster.client(1).await;
     for (name, id, metadata) in all.iter().step_by(all.len() / 50 + 1) {
-        let again = create(&home, name).await.unwrap();
+        let again = create_user(&home, name).await;
         assert_eq!(again.user.unwrap().user_id, *id, "{name}");
         assert_eq!(again.metadata.unwrap().revision, metadata.revision, "{name}");
     }
@@ -187,7 +212,7 @@ async fn an_account_moves_under_load_and_nobody_loses_anything() {
             let there = users(&client, Some(token(Some(metadata.clone())))).await.unwrap();
             assert!(there.contains(name), "n{node} lacks {name} at its token");
         }
-        let there = users(&client, Some(Mode::Strong(true))).await.unwrap();
+        let there = users_strong(&client).await;
         assert_eq!(there.len(), all.len() + 1, "n{node}");
         assert!(all.iter().all(|(name, ..)| there.contains(name)), "n{node} lacks some");
         assert_eq!(cluster.metric(node, "tidegate_state_digest_mismatch_total"), 0);

@@ -62,6 +62,7 @@ fn traced<M: prost::Message>(
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn one_trace_follows_a_change_across_nodes() {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let endpoint = format!("http://{}", listener.local_addr().unwrap());
@@ -96,8 +97,9 @@ async fn one_trace_follows_a_change_across_nodes() {
         // A catch-up may overtake a push, and carries no trace: then the next change shows it.
         made += 1;
         let request = traced(&home, CREATE_USER, writing, user(&format!("user{made}")));
-        let _made: tidegate_proto::iam::v1::CreateUserResponse =
-            send(&home, CREATE_USER, request).await.unwrap();
+        if send::<_, ()>(&home, CREATE_USER, request).await.is_err() {
+            return false;
+        }
 
         let traces = collector.0.lock().unwrap();
         let (Some(write), Some(decision)) = (traces.get(writing), traces.get(deciding)) else {

@@ -4,34 +4,33 @@
 //!
 //! The image lies on a file system that is frozen for the copy, so that the copy is what a disk would hold whose power went at that
 //! moment, between any two blocks. What a disk would lose of its own volatile cache is not simulated.
-//!
-//! `TIDEGATE_POWER_ROUNDS=10 cargo test -p tidegate --test cluster power_cut -- --nocapture` is the long form.
 
-use std::{collections::BTreeSet, env, fs, path::Path, time::Duration};
+use std::{collections::BTreeSet, fs, path::Path};
 
-use tidegate_proto::common::v1::consistency::Mode;
+use rand::{Rng, SeedableRng, rngs::StdRng};
 use toml::Value;
 
 use crate::{
     audit::{self, Sessions},
     disk::{self, Mounted},
     flood::{self, Flood},
-    harness::{Cluster, eventually, users},
+    harness::{Cluster, seed_or, users_strong},
     kill_nine::Writers,
 };
 
 /// Journal commits of their own accord are far between: what nobody syncs stays unwritten.
 const OPTIONS: &str = "noatime,commit=300";
-/// Cuts without fsync within which something must be lost.
-const UNSYNCED_ROUNDS: usize = 4;
+
 const MIB: u64 = 1 << 20;
 
 /// One voter whose data lies on a disk that can lose power.
 struct Machine {
-    cluster: Cluster,
-    /// The file system that holds the image.
+    /// The file system that holds the image. It is unmounted before the cluster's folder is removed.
     below: Mounted,
+    cluster: Cluster,
     fsync: bool,
+    flood_writers: usize,
+    random: StdRng,
 }
 
 /// What was there after a cut.
@@ -43,12 +42,11 @@ enum After {
 }
 
 impl Machine {
-    async fn new(fsync: bool) -> Result<Self, String> {
+    async fn new(fsync: bool, flood_writers: usize) -> Self {
         let cluster = Cluster::laid_out().await;
         let outer = cluster.path().join("below.img");
-        disk::make(&outer, 1024 * MIB)?;
-        let below = disk::mount(&outer, &cluster.path().join("below"), "noatime")?;
-        disk::make(&below.at.join("disk.img"), 384 * MIB)?;
+        let below = disk::create(&outer, 1024 * MIB, &cluster.path().join("below"), "noatime");
+        disk::make(&below.at.join("disk.img"), 384 * MIB).unwrap();
         cluster.configure(1, |settings| {
             settings.remove("peers");
             let founding = settings["founding"].as_table_mut().unwrap();
@@ -57,7 +55,8 @@ impl Machine {
             let store = settings["store"].as_table_mut().unwrap();
             store.insert("fsync".to_owned(), Value::Boolean(fsync));
         });
-        Ok(Self { cluster, below, fsync })
+        let random = StdRng::seed_from_u64(seed_or(rand::random()));
+        Self { below, cluster, fsync, flood_writers, random }
     }
 
     fn start(&mut self, at: &Path) {
@@ -82,10 +81,10 @@ impl Machine {
         self.start(&mounted.at);
         self.cluster.serves(1).await;
         let sessions = Sessions::start(&self.cluster, &[1], &format!("r{round}")).await;
-        let flood = Flood::start(&self.cluster, 1, &format!("r{round}flood")).await;
+        let flood =
+            Flood::start(&self.cluster, 1, &format!("r{round}flood"), self.flood_writers).await;
         let writers = Writers::start(&self.cluster.profile, &[1], &format!("r{round}w"));
-        eventually("writes are acknowledged", async || writers.acknowledged().len() >= 20).await;
-        tokio::time::sleep(Duration::from_millis(rand::random::<u64>() % 1_000)).await;
+        writers.advance(self.random.random_range(20..120)).await;
         acknowledged.extend(writers.acknowledged());
         let (issued, flooded) = (sessions.issued(), flood.acknowledged());
         disk::while_frozen(&self.below, || disk::copy(&image, &copy));
@@ -105,12 +104,7 @@ impl Machine {
             return After::DoesNotOpen;
         }
         // What is durable in the log takes effect again once the voter leads: a strong read waits for that.
-        let mut there = BTreeSet::new();
-        eventually("the node leads and reads", async || {
-            let client = self.cluster.client(1).await;
-            users(&client, Some(Mode::Strong(true))).await.map(|found| there = found).is_ok()
-        })
-        .await;
+        let there = users_strong(&self.cluster.client(1).await).await;
         if self.fsync {
             audit::has_all(&self.cluster, 1, acknowledged, &issued).await;
             flood::has_all(&self.cluster, 1, &flooded).await;
@@ -130,14 +124,9 @@ impl Machine {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn nothing_acknowledged_is_lost_when_the_power_goes() {
-    let rounds: usize =
-        env::var("TIDEGATE_POWER_ROUNDS").ok().and_then(|r| r.parse().ok()).unwrap_or(2);
-    let mut machine = match Machine::new(true).await {
-        Ok(machine) => machine,
-        Err(why) => return disk::skipped("nothing_acknowledged_is_lost_when_the_power_goes", &why),
-    };
+/// Cuts the power `rounds` times. Every acknowledged write and its audit record must survive.
+async fn survives_power_cuts(rounds: usize, flood_writers: usize) {
+    let mut machine = Machine::new(true, flood_writers).await;
     let mut acknowledged = BTreeSet::new();
     for round in 0..rounds {
         assert_eq!(machine.cut(round, &mut acknowledged).await, After::Whole, "round {round}");
@@ -145,20 +134,47 @@ async fn nothing_acknowledged_is_lost_when_the_power_goes() {
     assert!(acknowledged.len() > 10 * rounds, "only {} were acknowledged", acknowledged.len());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[cfg(debug_assertions)]
-async fn without_fsync_the_same_cut_loses_what_was_acknowledged() {
-    let mut machine = match Machine::new(false).await {
-        Ok(machine) => machine,
-        Err(why) => return disk::skipped("without_fsync_the_same_cut_loses", &why),
-    };
-    let mut acknowledged = BTreeSet::new();
-    for round in 0..UNSYNCED_ROUNDS {
-        let after = machine.cut(round, &mut acknowledged).await;
-        println!("round {round} without fsync: {after:?}");
-        if after != After::Whole {
-            return;
+mod privileged {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "integration tier"]
+    async fn nothing_acknowledged_is_lost_when_the_power_goes() {
+        // The second cut hits a store that has recovered from the first.
+        survives_power_cuts(2, 0).await;
+    }
+
+    /// Release builds reject `fsync = false`.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "integration tier"]
+    #[cfg(debug_assertions)]
+    async fn without_fsync_the_same_cut_loses_what_was_acknowledged() {
+        const ROUNDS: usize = 4;
+        let mut machine = Machine::new(false, 0).await;
+        let mut acknowledged = BTreeSet::new();
+        for round in 0..ROUNDS {
+            let after = machine.cut(round, &mut acknowledged).await;
+            println!("round {round} without fsync: {after:?}");
+            if after != After::Whole {
+                return;
+            }
+        }
+        panic!("{ROUNDS} power cuts without fsync lost nothing: the test cannot detect a loss");
+    }
+
+    mod release {
+        use super::*;
+
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "release check"]
+        async fn nothing_acknowledged_is_lost_in_ten_power_cuts() {
+            survives_power_cuts(10, 0).await;
+        }
+
+        #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+        #[ignore = "release check"]
+        async fn nothing_acknowledged_is_lost_under_a_flood() {
+            survives_power_cuts(2, flood::WRITERS).await;
         }
     }
-    panic!("{UNSYNCED_ROUNDS} cuts of power without fsync lost nothing: the test does not bite");
 }

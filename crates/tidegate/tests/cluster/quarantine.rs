@@ -5,16 +5,12 @@ use std::time::{Duration, Instant};
 
 use tidegate_client::{Arrived, Client, Credentials, Propagated, Receipt, Receipts, reason};
 use tidegate_proto::{
-    cluster::v1::{Link, SetLinkRequest, SetLinkResponse},
+    cluster::v1::{Link, SetLinkRequest},
     decision::v1::Effect,
-    iam::v1::{
-        CreateAccessKeyRequest, CreateAccessKeyResponse, CreateRoleRequest, CreateRoleResponse,
-        ListAccessKeysRequest, ListAccessKeysResponse,
-    },
+    iam::v1::{CreateAccessKeyRequest, CreateRoleRequest, ListAccessKeysRequest},
     region::v1::{
-        LiftQuarantineRequest, LiftQuarantineResponse, ListQuarantinesRequest,
-        ListQuarantinesResponse, Quarantine, QuarantineRequest, Target, VoidSessionsRequest,
-        VoidSessionsResponse, target::Target as Whom,
+        LiftQuarantineRequest, LiftQuarantineResponse, ListQuarantinesRequest, Quarantine,
+        QuarantineRequest, Target, VoidSessionsRequest, target::Target as Whom,
     },
     sts::v1::{
         AssumeRoleRequest, AssumeRoleResponse, GetCallerIdentityRequest, GetCallerIdentityResponse,
@@ -22,21 +18,19 @@ use tidegate_proto::{
 };
 use tonic::{Code, Status};
 
-use crate::harness::{
-    Cluster, NODES, authorize, call, create, eventually, put_policy, question, users,
+use crate::{
+    copies::copy,
+    harness::{
+        Cluster, NODES, TIMEOUT, authorize, call, create, create_user, eventually, question, retry,
+        set_policy, setup, users,
+    },
 };
 
 const ALL: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
-const CREATE_KEY: &str = "/tidegate.iam.v1.IamService/CreateAccessKey";
-const LIST_KEYS: &str = "/tidegate.iam.v1.IamService/ListAccessKeys";
-const CREATE_ROLE: &str = "/tidegate.iam.v1.IamService/CreateRole";
-const SET_LINK: &str = "/tidegate.cluster.v1.ClusterService/SetLink";
 const WHO: &str = "/tidegate.sts.v1.StsService/GetCallerIdentity";
 const ASSUME: &str = "/tidegate.sts.v1.StsService/AssumeRole";
-const LIST: &str = "/tidegate.region.v1.QuarantineService/ListQuarantines";
 const LIFT: &str = "/tidegate.region.v1.QuarantineService/LiftQuarantine";
-const VOID: &str = "/tidegate.region.v1.QuarantineService/VoidSessions";
 const ADA: &str = "arn:aws:iam::000000000001:user/ada";
 const ROLE: &str = "arn:aws:iam::000000000001:role/worker";
 const REGIONS: [&str; 3] = ["eu-central-1", "us-east-1", "ap-southeast-2"];
@@ -56,7 +50,7 @@ pub(crate) async fn cut(cluster: &Cluster, partitioned: bool) {
                     ..Link::default()
                 };
                 let message = SetLinkRequest { link: Some(link) };
-                let _done: SetLinkResponse = call(&client, SET_LINK, message).await.unwrap();
+                setup(&client, &message).await;
             }
         }
     }
@@ -64,20 +58,20 @@ pub(crate) async fn cut(cluster: &Cluster, partitioned: bool) {
 
 /// A user who may do everything, with a key.
 pub(crate) async fn user_with_key(root: &Client, name: &str) -> Credentials {
-    eventually("a user is made", async || create(root, name).await.is_ok()).await;
-    eventually("it may do everything", async || put_policy(root, name, ALL).await.is_ok()).await;
+    create_user(root, name).await;
+    set_policy(root, name, ALL).await;
     let message = CreateAccessKeyRequest {
         user_name: name.to_owned(),
         request_id: format!("key-{name}"),
         ..CreateAccessKeyRequest::default()
     };
-    let made: CreateAccessKeyResponse = call(root, CREATE_KEY, message).await.unwrap();
+    let made = setup(root, &message).await;
     let key = made.access_key.unwrap();
     let access_key_id = key.access_key.unwrap().access_key_id;
     Credentials { access_key_id, secret_access_key: key.secret_access_key, session_token: None }
 }
 
-fn asked(target: Whom) -> QuarantineRequest {
+pub(crate) fn asked(target: Whom) -> QuarantineRequest {
     QuarantineRequest {
         target: Some(Target { target: Some(target) }),
         reason: "its laptop was stolen".to_owned(),
@@ -93,7 +87,7 @@ pub(crate) async fn contain(client: &Client, target: Whom) -> Quarantine {
 }
 
 /// The first word of a receipt.
-async fn accepted(receipts: &mut Receipts) -> Quarantine {
+pub(crate) async fn accepted(receipts: &mut Receipts) -> Quarantine {
     let first = receipts.next().await.unwrap();
     assert!(matches!(first, Some(Receipt::Accepted(_))), "not accepted first: {first:?}");
     let Some(Receipt::Accepted(quarantine)) = first else { unreachable!() };
@@ -101,7 +95,7 @@ async fn accepted(receipts: &mut Receipts) -> Quarantine {
 }
 
 /// The rest of a receipt: each acknowledgement, and the end.
-async fn rest(receipts: &mut Receipts) -> (Vec<Arrived>, Propagated) {
+pub(crate) async fn rest(receipts: &mut Receipts) -> (Vec<Arrived>, Propagated) {
     let mut acknowledged = Vec::new();
     while let Some(said) = receipts.next().await.unwrap() {
         match said {
@@ -115,7 +109,7 @@ async fn rest(receipts: &mut Receipts) -> (Vec<Arrived>, Propagated) {
 
 async fn quarantines(client: &Client) -> Vec<Quarantine> {
     let message = ListQuarantinesRequest::default();
-    let listed: ListQuarantinesResponse = call(client, LIST, message).await.unwrap();
+    let listed = setup(client, &message).await;
     listed.quarantines
 }
 
@@ -125,7 +119,7 @@ async fn lift(client: &Client, ids: &[&str]) -> Result<LiftQuarantineResponse, S
         account_id: String::new(),
         quarantine_ids: ids.iter().map(|id| (*id).to_owned()).collect(),
     };
-    call(client, LIFT, message).await
+    retry(async || call(client, LIFT, message.clone()).await).await
 }
 
 /// Waits until each of these is refused, or not, for this reason at every node.
@@ -158,6 +152,7 @@ pub(crate) async fn known_everywhere(cluster: &Cluster, credentials: &Credential
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_node_that_is_cut_off_contains_at_once_and_all_do_once_it_is_healed() {
     let mut cluster = Cluster::running().await;
     let root = cluster.client(1).await;
@@ -236,8 +231,9 @@ pub(crate) async fn with_role(cluster: &Cluster, root: &Client) -> Credentials {
         request_id: "role".to_owned(),
         ..CreateRoleRequest::default()
     };
-    let _role: CreateRoleResponse = call(root, CREATE_ROLE, message).await.unwrap();
+    setup(root, &message).await;
     known_everywhere(cluster, &ada).await;
+    cluster.agree(&NODES).await;
     ada
 }
 
@@ -257,6 +253,7 @@ pub(crate) async fn assume(client: &Client, name: &str) -> Result<Credentials, S
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_receipt_names_every_node_and_sessions_are_contained_with_who_began_them() {
     let cluster = Cluster::running().await;
     let root = cluster.client(1).await;
@@ -271,7 +268,7 @@ async fn a_receipt_names_every_node_and_sessions_are_contained_with_who_began_th
     // One session by its access key: the other goes on.
     let near = cluster.client(4).await;
     let session = asked(Whom::AccessKeyId(first.access_key_id.clone()));
-    let mut receipts = near.quarantine(session, Duration::from_secs(60)).await.unwrap();
+    let mut receipts = near.quarantine(session, TIMEOUT).await.unwrap();
     let (acknowledged, end) = rest(&mut receipts).await;
     assert!(end.covered && end.missing.is_empty(), "{end:?}");
     let measured: Vec<_> = acknowledged.iter().filter(|a| a.node != "n4").collect();
@@ -284,7 +281,7 @@ async fn a_receipt_names_every_node_and_sessions_are_contained_with_who_began_th
 
     // Sessions void: the second ends, and a session that is issued by who knows of it is good.
     let message = VoidSessionsRequest { role_arn: ROLE.to_owned(), issued_before: None };
-    let _void: VoidSessionsResponse = call(&root, VOID, message).await.unwrap();
+    setup(&root, &message).await;
     everywhere(&cluster, &[&second], "SESSION_VOID").await;
     let third = assume(&as_ada, "third").await.unwrap();
     known_everywhere(&cluster, &third).await;
@@ -309,7 +306,7 @@ async fn a_receipt_names_every_node_and_sessions_are_contained_with_who_began_th
             ..ListAccessKeysRequest::default()
         };
         let far = cluster.client(ALONE).await;
-        let keys: ListAccessKeysResponse = call(&far, LIST_KEYS, message).await.unwrap();
+        let keys = setup(&far, &message).await;
         let used = keys.access_keys.into_iter().next().and_then(|k| k.last_used);
         used.is_some_and(|u| u.date.is_some() && !u.region.is_empty() && u.service == "sts")
     })
@@ -317,6 +314,7 @@ async fn a_receipt_names_every_node_and_sessions_are_contained_with_who_began_th
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn what_can_t_be_contained_is_refused_and_one_request_is_one_quarantine() {
     let cluster = Cluster::running().await;
     let root = cluster.client(1).await;
@@ -341,7 +339,7 @@ async fn what_can_t_be_contained_is_refused_and_one_request_is_one_quarantine() 
     let mut taken = Vec::new();
     for node in [2, 5] {
         let client = cluster.client(node).await;
-        let mut receipts = client.quarantine(twice.clone(), Duration::from_secs(60)).await.unwrap();
+        let mut receipts = client.quarantine(twice.clone(), TIMEOUT).await.unwrap();
         taken.push(accepted(&mut receipts).await);
         assert!(rest(&mut receipts).await.1.covered);
     }
@@ -349,21 +347,8 @@ async fn what_can_t_be_contained_is_refused_and_one_request_is_one_quarantine() 
     assert_eq!(names[0], names[1]);
 }
 
-/// Copies a folder, which nobody writes to.
-fn copy(from: &std::path::Path, to: &std::path::Path) {
-    std::fs::create_dir_all(to).unwrap();
-    for entry in std::fs::read_dir(from).unwrap() {
-        let entry = entry.unwrap();
-        let target = to.join(entry.file_name());
-        if entry.file_type().unwrap().is_dir() {
-            copy(&entry.path(), &target);
-        } else {
-            std::fs::copy(entry.path(), target).unwrap();
-        }
-    }
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_node_that_comes_back_from_an_old_copy_goes_on_under_a_fresh_incarnation() {
     let mut cluster = Cluster::running().await;
     let root = cluster.client(1).await;
@@ -383,10 +368,10 @@ async fn a_node_that_comes_back_from_an_old_copy_goes_on_under_a_fresh_incarnati
     cluster.serves(ALONE).await;
     let alone = cluster.client(ALONE).await;
     let asked = asked(Whom::PrincipalArn(ADA.to_owned()));
-    let mut receipts = alone.quarantine(asked, Duration::from_secs(60)).await.unwrap();
+    let mut receipts = alone.quarantine(asked, TIMEOUT).await.unwrap();
     assert!(rest(&mut receipts).await.1.covered);
     cluster.kill_nine(ALONE);
-    std::fs::remove_dir_all(&data).unwrap();
+
     copy(&old, &data);
     cluster.start(ALONE);
     cluster.serves(ALONE).await;

@@ -1,10 +1,10 @@
 //! The majority of the home region is lost for good: what can go on without it goes on, and everything else does once it was recovered.
 
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{
         Arc,
-        atomic::{AtomicUsize, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -13,23 +13,23 @@ use tidegate_client::Receipt;
 use tidegate_proto::{
     cluster::v1::{
         ChangeVotersRequest, DescribeClusterRequest, DescribeClusterResponse, Link, SetLinkRequest,
-        SetLinkResponse,
     },
     common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
     region::v1::{QuarantineRequest, Target, target::Target as Whom},
-    sts::v1::{GetCallerIdentityRequest, GetCallerIdentityResponse},
+    sts::v1::GetCallerIdentityRequest,
 };
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
-use crate::harness::{
-    CREATE_USER, Cluster, NODES, authorize, call, create, eventually, question, tidegate, user,
-    users,
+use crate::{
+    harness::{
+        CREATE_USER, Cluster, NODES, authorize, call, create, create_user, eventually, question,
+        rejection, setup, tidegate, user, users,
+    },
+    marks,
 };
 
 const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
-const SET_LINK: &str = "/tidegate.cluster.v1.ClusterService/SetLink";
-const IDENTITY: &str = "/tidegate.sts.v1.StsService/GetCallerIdentity";
 
 fn reason(status: &Status) -> String {
     status.get_details_error_info().map(|info| info.reason).unwrap_or_default()
@@ -82,32 +82,34 @@ async fn settled_at(cluster: &Cluster, address: &str, voters: &[u64]) -> bool {
     })
 }
 
+/// Loses two of three voters under load. Returns how many acknowledged writes no survivor had.
 #[expect(clippy::too_many_lines, reason = "one story from the loss to the writes behind it")]
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_survivor_of_the_home_brings_all_that_it_held() {
+async fn recover_from_one_voter() -> usize {
     let mut cluster = Cluster::running().await;
     let at = cluster.client(4).await;
-    create(&at, "before").await.unwrap();
+    create_user(&at, "before").await;
     let (done, _, why) = recover(&cluster, 4, "3", &[]);
     assert!(!done && why.contains("nothing to recover"), "{why}");
 
     // Writes come as fast as they may while the majority is lost.
     let writer = cluster.client(5).await;
     let count = Arc::new(AtomicUsize::new(0));
-    let counted = Arc::clone(&count);
+    let killed = Arc::new(AtomicBool::new(false));
+    let (counted, is_killed) = (Arc::clone(&count), Arc::clone(&killed));
     let writing = tokio::spawn(async move {
         let mut acknowledged = BTreeMap::new();
         for n in 0u32.. {
             let name = format!("w{n}");
             let mut request = writer.sign(CREATE_USER, user(&name)).unwrap();
-            request.set_timeout(Duration::from_secs(5));
+            request.set_timeout(Duration::from_secs(3));
             match crate::harness::send(&writer, CREATE_USER, request).await {
                 Ok(done) => {
                     let done: tidegate_proto::iam::v1::CreateUserResponse = done;
                     acknowledged.insert(name, done.metadata.unwrap().token);
                     counted.fetch_add(1, Ordering::Relaxed);
                 }
-                Err(status) => return (acknowledged, status),
+                Err(_) if is_killed.load(Ordering::Relaxed) => return acknowledged,
+                Err(_) => {}
             }
         }
         unreachable!()
@@ -115,14 +117,14 @@ async fn a_survivor_of_the_home_brings_all_that_it_held() {
     eventually("some are acknowledged", async || count.load(Ordering::Relaxed) >= 20).await;
     cluster.kill_nine(1);
     cluster.kill_nine(2);
-    let (acknowledged, _cut_short) = writing.await.unwrap();
+    killed.store(true, Ordering::Relaxed);
+    let acknowledged = writing.await.unwrap();
     assert!(acknowledged.len() >= 20, "{}", acknowledged.len());
 
     // Reads, identities and quarantines go on; writes are refused by name.
     assert!(users(&at, None).await.unwrap().contains("before"));
     authorize(&at, question()).await.unwrap();
-    let _me: GetCallerIdentityResponse =
-        call(&at, IDENTITY, GetCallerIdentityRequest {}).await.unwrap();
+    setup(&at, &GetCallerIdentityRequest {}).await;
     let target = Target {
         target: Some(Whom::PrincipalArn("arn:aws:iam::000000000001:user/before".to_owned())),
     };
@@ -136,7 +138,7 @@ async fn a_survivor_of_the_home_brings_all_that_it_held() {
     let first = receipts.next().await.unwrap();
     assert!(matches!(first, Some(Receipt::Accepted(_))));
     drop(receipts);
-    let refused = create(&at, "in-vain").await.unwrap_err();
+    let refused = rejection(&at, &user("in-vain")).await;
     assert!(["NO_QUORUM", "UNKNOWN_OUTCOME"].contains(&reason(&refused).as_str()), "{refused:?}");
 
     // What would be done is said first, and changes nothing.
@@ -147,7 +149,11 @@ async fn a_survivor_of_the_home_brings_all_that_it_held() {
     assert_eq!(plan["groups"].as_array().unwrap().len(), 5);
     let (done, _, why) = recover(&cluster, 4, "4,5", &["--yes"]);
     assert!(!done && why.contains("three, five or seven"), "{why}");
-    assert!(create(&at, "still-in-vain").await.is_err());
+    rejection(&at, &user("still-in-vain")).await;
+    let mut held = BTreeSet::new();
+    for node in [3, 4, 5] {
+        held.extend(users(&cluster.client(node).await, None).await.unwrap());
+    }
 
     let said = recovered(&cluster, 4, "3").await;
     assert_eq!(said["done"], true);
@@ -168,8 +174,7 @@ async fn a_survivor_of_the_home_brings_all_that_it_held() {
             }
         }
     }
-    // Only what was under way while both were killed can have reached no survivor.
-    assert!(lost <= 2, "{lost} of {} are lost", acknowledged.len());
+    assert!(there.is_superset(&held), "a survivor had {:?}", held.difference(&there));
 
     // It is all there after a restart, too.
     for node in [3, 4] {
@@ -183,16 +188,24 @@ async fn a_survivor_of_the_home_brings_all_that_it_held() {
     .await;
     cluster.agree(&[3, 4, 5]).await;
     assert!(users(&cluster.client(3).await, None).await.unwrap().is_superset(&there));
+    lost
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn a_survivor_of_the_home_brings_all_that_it_held() {
+    recover_from_one_voter().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn another_region_becomes_the_home_and_tokens_of_what_was_dropped_are_refused() {
     let mut cluster = Cluster::running().await;
     for node in [6, 7] {
         cluster.join(node, "us-east-1").await;
     }
     let home = cluster.client(1).await;
-    create(&home, "before").await.unwrap();
+    create_user(&home, "before").await;
     cluster.agree(&[1, 2, 3, 4, 5]).await;
 
     // A change that two voters have and nobody else.
@@ -202,19 +215,10 @@ async fn another_region_becomes_the_home_and_tokens_of_what_was_dropped_are_refu
         for other in ["us-east-1", "ap-southeast-2"] {
             let (from_region, to_region) = ("eu-central-1".to_owned(), other.to_owned());
             let link = Link { from_region, to_region, partitioned: true, ..Link::default() };
-            let _done: SetLinkResponse =
-                call(&client, SET_LINK, SetLinkRequest { link: Some(link) }).await.unwrap();
+            setup(&client, &SetLinkRequest { link: Some(link) }).await;
         }
     }
-    let mut token = String::new();
-    eventually("two of three write", async || match create(&home, "dropped").await {
-        Ok(done) => {
-            token = done.metadata.unwrap().token;
-            true
-        }
-        Err(_) => false,
-    })
-    .await;
+    let token = create_user(&home, "dropped").await.metadata.unwrap().token;
     cluster.kill_nine(1);
     cluster.kill_nine(2);
 
@@ -238,7 +242,7 @@ async fn another_region_becomes_the_home_and_tokens_of_what_was_dropped_are_refu
 
     // Who joins behind it learns who votes since, though none of them voted before.
     let joined = cluster.join_by(4, 8, "us-east-1").await;
-    let eighth = cluster.profile.connect_to(&joined).await.unwrap();
+    let eighth = cluster.client_at(&joined).await;
     assert!(users(&eighth, None).await.unwrap().contains("after"));
 
     // So does who had voted before and comes back: it begins anew, also when it is stopped in between.
@@ -260,6 +264,7 @@ async fn another_region_becomes_the_home_and_tokens_of_what_was_dropped_are_refu
 
 /// Such a voter has dropped the directory that gossip brought, and with it all that said which generation runs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrives() {
     let mut cluster = Cluster::running().await;
     cluster.agree(&NODES).await;
@@ -316,6 +321,7 @@ const PRIVATE: &str = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEINTuctv5
 const OTHER: &str = "-----BEGIN PRIVATE KEY-----\nMC4CAQAwBQYDK2VwBCIEIAEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEBAQEB\n-----END PRIVATE KEY-----\n";
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn who_knows_a_recovery_key_goes_along_with_nobody_who_does_not_hold_it() {
     let mut cluster = Cluster::laid_out().await;
     let [public, private, other] = ["public.pem", "private.pem", "other.pem"].map(|name| {
@@ -341,7 +347,7 @@ async fn who_knows_a_recovery_key_goes_along_with_nobody_who_does_not_hold_it() 
     std::fs::write(&profile, lines.collect::<Vec<_>>().join("\n")).unwrap();
     cluster.start_all().await;
     let at = cluster.client(4).await;
-    create(&at, "before").await.unwrap();
+    create_user(&at, "before").await;
     cluster.agree(&[1, 2, 3, 4, 5]).await;
     cluster.kill_nine(1);
     cluster.kill_nine(2);
@@ -386,6 +392,7 @@ async fn who_knows_a_recovery_key_goes_along_with_nobody_who_does_not_hold_it() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_cluster_that_guards_something_begins_with_a_recovery_key() {
     let mut cluster = Cluster::laid_out().await;
     for node in NODES {
@@ -405,9 +412,10 @@ async fn a_cluster_that_guards_something_begins_with_a_recovery_key() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_distrusted_voters_group_is_recovered_though_a_node_lacks_its_end() {
     let mut cluster = Cluster::running().await;
-    cluster.upgraded().await;
+    marks::rounds(&cluster, &NODES, 1).await;
     cluster.stop(2).await;
     let profile = cluster.path().join("profile.toml");
     let order = |words: &[&str]| {
@@ -433,4 +441,13 @@ async fn a_distrusted_voters_group_is_recovered_though_a_node_lacks_its_end() {
     eventually("the group has its new voters", async || settled(&cluster, 1, &[1, 2, 3]).await)
         .await;
     cluster.agree(&[1, 2, 3, 5]).await;
+}
+
+mod release {
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "release check"]
+    async fn replication_lag_loses_at_most_the_writes_in_flight() {
+        let lost = super::recover_from_one_voter().await;
+        assert!(lost <= 2, "{lost} acknowledged writes reached no survivor");
+    }
 }

@@ -1,16 +1,17 @@
 //! A node that was away while every voter of the directory that it knew was replaced and removed comes back when it is told to learn the
 //! directory anew, and not before.
 
-use std::time::Duration;
-
-use tidegate_proto::cluster::v1::{
-    ChangeVotersRequest, ChangeVotersResponse, DescribeClusterRequest, DescribeClusterResponse,
-    RemoveNodeRequest, RemoveNodeResponse,
+use tidegate_proto::{
+    cluster::v1::{
+        ChangeVotersRequest, DescribeClusterRequest, DescribeClusterResponse, RemoveNodeRequest,
+        RemoveNodeResponse,
+    },
+    common::v1::{AtLeastAsFresh, Consistency, consistency::Mode},
+    iam::v1::ListUsersRequest,
 };
 
-use crate::harness::{Cluster, call, create, eventually, users};
+use crate::harness::{Cluster, call, create_user, eventually, rejection, setup, users};
 
-const CHANGE: &str = "/tidegate.cluster.v1.ClusterService/ChangeVoters";
 const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
 const REMOVE: &str = "/tidegate.cluster.v1.ClusterService/RemoveNode";
 /// Who was away.
@@ -18,10 +19,11 @@ const AWAY: u64 = 5;
 const NEW: [u64; 3] = [6, 7, 8];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn who_knows_no_voter_any_more_learns_the_directory_anew_when_it_is_told_to() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
-    eventually("a user is made", async || create(&home, "ada").await.is_ok()).await;
+    create_user(&home, "ada").await;
     cluster.kill_nine(AWAY);
     let mut address = String::new();
     for node in NEW {
@@ -29,8 +31,8 @@ async fn who_knows_no_voter_any_more_learns_the_directory_anew_when_it_is_told_t
     }
     let (request_id, voters) = ("others".to_owned(), NEW.to_vec());
     let message = ChangeVotersRequest { request_id, voters, groups: Vec::new() };
-    let _changed: ChangeVotersResponse = call(&home, CHANGE, message).await.unwrap();
-    let new = cluster.profile.connect_to(&address).await.unwrap();
+    setup(&home, &message).await;
+    let new = cluster.client_at(&address).await;
     eventually("the voters are changed", async || {
         let described: Result<DescribeClusterResponse, _> =
             call(&new, DESCRIBE, DescribeClusterRequest {}).await;
@@ -39,7 +41,7 @@ async fn who_knows_no_voter_any_more_learns_the_directory_anew_when_it_is_told_t
         })
     })
     .await;
-    eventually("they serve", async || create(&new, "bob").await.is_ok()).await;
+    let token = create_user(&new, "bob").await.metadata.unwrap().token;
     for node in [1, 2, 3, 4] {
         let message = RemoveNodeRequest { request_id: format!("{node} goes"), id: node };
         eventually("a node is removed", async || {
@@ -68,7 +70,10 @@ async fn who_knows_no_voter_any_more_learns_the_directory_anew_when_it_is_told_t
     };
     cluster.start(AWAY);
     cluster.serves(AWAY).await;
-    tokio::time::sleep(Duration::from_secs(3)).await;
+    // A read that waits for the write runs into its deadline.
+    let mode = Some(Mode::AtLeastAsFresh(AtLeastAsFresh { tokens: vec![token] }));
+    let read = ListUsersRequest { consistency: Some(Consistency { mode }), ..Default::default() };
+    rejection(&cluster.client(AWAY).await, &read).await;
     assert!(!has(&cluster).await, "it believes nobody whom it does not know");
     cluster.kill_nine(AWAY);
     cluster.start_with(AWAY, &["--relearn"]);

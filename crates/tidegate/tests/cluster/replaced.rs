@@ -7,20 +7,17 @@ use std::{
     time::{Duration, Instant},
 };
 
+use futures::future::join_all;
 use tidegate_client::reason;
 use tidegate_proto::cluster::v1::{DescribeNodeRequest, DescribeNodeResponse};
 
-use crate::harness::{Cluster, call, create, eventually, tidegate, users};
+use crate::harness::{Cluster, call, create, eventually, rejection, tidegate, user, users};
 
 const DESCRIBE_NODE: &str = "/tidegate.cluster.v1.ClusterService/DescribeNode";
 /// How many users each part of a story makes.
 const USERS: usize = 10;
-/// In this time two nodes would have elected a leader.
-const LONG_ENOUGH: Duration = Duration::from_secs(4);
-/// In this time after a node with the lost writes is back the doctor names the loss.
-pub(crate) const NAMED_WITHIN: Duration = Duration::from_secs(10);
-/// A write that takes longer is taken for refused.
-const WRITE_MAX: Duration = Duration::from_secs(2);
+/// Logged by a node with a new store once it has been trying to rejoin for a while.
+const NOT_VOTING: &str = "this node does not vote yet";
 
 /// Puts an empty disk in the place of a node's own.
 pub(crate) fn replace_disk(cluster: &Cluster, node: u64) {
@@ -46,11 +43,18 @@ pub(crate) async fn write(cluster: &Cluster, at: u64, prefix: &str) -> BTreeSet<
 
 /// None of these nodes takes a write.
 pub(crate) async fn no_write(cluster: &Cluster, nodes: &[u64]) {
+    let rejects = async |node: &u64| rejection(&cluster.client(*node).await, &user("false")).await;
+    join_all(nodes.iter().map(rejects)).await;
+}
+
+/// Starts nodes whose stores are new or outdated, and waits until they report that they cannot vote.
+async fn start_without_votes(cluster: &mut Cluster, nodes: &[u64]) {
+    let before: Vec<usize> = nodes.iter().map(|node| cluster.logged(*node, NOT_VOTING)).collect();
     for node in nodes {
-        let Some(client) = cluster.profile.connect(*node).await else { continue };
-        // A node without a quorum may wait for one.
-        let made = tokio::time::timeout(WRITE_MAX, create(&client, "false")).await;
-        assert!(!matches!(made, Ok(Ok(_))), "n{node} takes a write");
+        cluster.start(*node);
+    }
+    for (node, before) in nodes.iter().zip(before) {
+        eventually("the node abstains", async || cluster.logged(*node, NOT_VOTING) > before).await;
     }
 }
 
@@ -74,8 +78,7 @@ pub(crate) async fn votes_again(cluster: &Cluster, node: u64) {
 /// back with what it `acknowledged`, and n3 votes again.
 pub(crate) async fn nothing_is_lost(cluster: &mut Cluster, acknowledged: &BTreeSet<String>) {
     cluster.start(2);
-    cluster.start(3);
-    tokio::time::sleep(LONG_ENOUGH).await;
+    start_without_votes(cluster, &[3]).await;
     no_write(cluster, &[2, 3]).await;
 
     cluster.start(1);
@@ -92,6 +95,7 @@ pub(crate) async fn nothing_is_lost(cluster: &mut Cluster, acknowledged: &BTreeS
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_voter_with_a_new_disk_elects_nobody_until_it_has_learned_again() {
     let mut cluster = Cluster::running().await;
     write(&cluster, 1, "before").await;
@@ -106,6 +110,7 @@ async fn a_voter_with_a_new_disk_elects_nobody_until_it_has_learned_again() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn founders_whose_disks_are_lost_found_no_second_cluster() {
     let mut cluster = Cluster::running().await;
     let made = write(&cluster, 1, "user").await;
@@ -114,10 +119,7 @@ async fn founders_whose_disks_are_lost_found_no_second_cluster() {
         cluster.kill_nine(node);
         replace_disk(&cluster, node);
     }
-    for node in [1, 2, 3] {
-        cluster.start(node);
-    }
-    tokio::time::sleep(LONG_ENOUGH).await;
+    start_without_votes(&mut cluster, &[1, 2, 3]).await;
     assert!(has(&cluster, 4, &made).await, "the replica keeps its copy");
     no_write(&cluster, &[1, 2, 3]).await;
     // The operator's key is good: it is the node that can't tell.
@@ -137,8 +139,9 @@ pub(crate) fn bad(cluster: &Cluster) -> String {
     bad.map(line).collect::<Vec<_>>().join("\n")
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn the_doctor_names_a_loss_of_most_stores_once_a_node_that_has_the_writes_is_back() {
+/// Loses two of three stores and recovers from the third. Returns how long the doctor took to
+/// report the loss after the third node was started.
+async fn lose_most_stores() -> Duration {
     let mut cluster = Cluster::running().await;
     cluster.kill_nine(2);
     let acknowledged = write(&cluster, 1, "acknowledged").await;
@@ -146,9 +149,8 @@ async fn the_doctor_names_a_loss_of_most_stores_once_a_node_that_has_the_writes_
     cluster.kill_nine(1);
     for node in [2, 3] {
         replace_disk(&cluster, node);
-        cluster.start(node);
     }
-    tokio::time::sleep(LONG_ENOUGH).await;
+    start_without_votes(&mut cluster, &[2, 3]).await;
     no_write(&cluster, &[2, 3]).await;
 
     let start = Instant::now();
@@ -157,9 +159,8 @@ async fn the_doctor_names_a_loss_of_most_stores_once_a_node_that_has_the_writes_
         found.contains("2 of its 3 voters have lost their stores (n2, n3)")
             && found.contains("kept its own: n1")
     };
-    while !named(&bad(&cluster)) {
-        assert!(start.elapsed() < NAMED_WITHIN, "the doctor does not name it:\n{}", bad(&cluster));
-    }
+    eventually("the doctor reports the loss", async || named(&bad(&cluster))).await;
+    let reported = start.elapsed();
     no_write(&cluster, &[1]).await;
 
     // What it advises goes on from the one store that is left.
@@ -171,5 +172,23 @@ async fn the_doctor_names_a_loss_of_most_stores_once_a_node_that_has_the_writes_
     let all = acknowledged.union(&later).cloned().collect();
     for node in [1, 2, 3] {
         eventually("the nodes have everything", async || has(&cluster, node, &all).await).await;
+    }
+    reported
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn the_doctor_names_a_loss_of_most_stores_once_a_node_that_has_the_writes_is_back() {
+    lose_most_stores().await;
+}
+
+mod release {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "release check"]
+    async fn the_doctor_reports_a_loss_of_most_stores_within_ten_seconds() {
+        let reported = lose_most_stores().await;
+        assert!(reported < Duration::from_secs(10), "{reported:?}");
     }
 }

@@ -11,32 +11,21 @@ use tidegate_model::{
     version::APPLY_VERSION,
 };
 use tidegate_proto::{
-    cluster::v1::{
-        DescribeClusterRequest, DescribeClusterResponse, DescribeNodeRequest, DescribeNodeResponse,
-    },
-    iam::v1::{
-        CreateAccessKeyRequest, CreateAccessKeyResponse, CreateUserRequest, CreateUserResponse,
-    },
-    membership::v1::{
-        AddGroupRequest, AddGroupResponse, TransferLeaderRequest, TransferLeaderResponse,
-    },
+    cluster::v1::{DescribeClusterRequest, DescribeNodeRequest},
+    iam::v1::{CreateAccessKeyRequest, CreateUserRequest, CreateUserResponse, ListUsersRequest},
+    membership::v1::{AddGroupRequest, TransferLeaderRequest},
     peer::{self, v1::ForwardRequest},
 };
 use tonic::Code;
 
 use crate::{
     harness::{
-        CREATE_USER, Cluster, authorize, call, create, eventually, put_policy, question, user,
-        users,
+        CREATE_USER, Cluster, authorize, call, create_user, eventually, question, rejection, retry,
+        set_policy, setup, users,
     },
     strangers::as_node,
 };
 
-const CREATE_KEY: &str = "/tidegate.iam.v1.IamService/CreateAccessKey";
-const ADD_GROUP: &str = "/tidegate.membership.v1.MembershipService/AddGroup";
-const TRANSFER: &str = "/tidegate.membership.v1.MembershipService/TransferLeader";
-const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
-const DESCRIBE_NODE: &str = "/tidegate.cluster.v1.ClusterService/DescribeNode";
 /// Bytes that the keys are made of.
 const OLD: &str = "5e";
 const NEW: &str = "e5";
@@ -51,7 +40,7 @@ async fn key_of(by_way_of: &Client, user: &str) -> Credentials {
         request_id: format!("key-{user}"),
         ..Default::default()
     };
-    let made: CreateAccessKeyResponse = call(by_way_of, CREATE_KEY, message).await.unwrap();
+    let made = setup(by_way_of, &message).await;
     let key = made.access_key.unwrap();
     Credentials {
         access_key_id: key.access_key.unwrap().access_key_id,
@@ -102,8 +91,7 @@ async fn with_sealing_key() -> (Cluster, PathBuf) {
 /// The sealing keys that a node holds, and how many secrets it knows under which.
 async fn sealing(cluster: &Cluster, node: u64) -> (Vec<String>, Vec<(String, u64)>) {
     let client = cluster.client(node).await;
-    let said: DescribeNodeResponse =
-        call(&client, DESCRIBE_NODE, DescribeNodeRequest {}).await.unwrap();
+    let said = setup(&client, &DescribeNodeRequest {}).await;
     let uses = said.sealed_secrets.into_iter().map(|s| (s.sealing_key, s.secrets));
     (said.sealing_keys, uses.collect())
 }
@@ -132,11 +120,12 @@ async fn roll(cluster: &mut Cluster) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_sealing_key_is_changed_while_all_goes_on() {
     let (mut cluster, file) = with_sealing_key().await;
     let home = cluster.client(1).await;
-    create(&home, "ada").await.unwrap();
-    put_policy(&home, "ada", MAY_LIST).await.unwrap();
+    create_user(&home, "ada").await;
+    set_policy(&home, "ada", MAY_LIST).await;
     let ada = key_of(&home, "ada").await;
     let (old, _uses) = sealing(&cluster, 1).await;
     let old = old.concat();
@@ -164,7 +153,7 @@ async fn a_sealing_key_is_changed_while_all_goes_on() {
     assert_eq!((held.len(), &held[1]), (2, &old));
     let new = held[0].clone();
     let home = cluster.client(1).await;
-    create(&home, "bob").await.unwrap();
+    create_user(&home, "bob").await;
     let _bob = key_of(&home, "bob").await;
     let uses = sealing(&cluster, 1).await.1;
     assert!(uses.iter().all(|(key, _)| *key == old), "{uses:?}");
@@ -205,18 +194,19 @@ async fn a_sealing_key_is_changed_while_all_goes_on() {
     let home = cluster.client(1).await;
     let as_ada = home.with_credentials(ada);
     eventually("ada's key goes on", async || users(&as_ada, None).await.is_ok()).await;
-    create(&home, "cyd").await.unwrap();
+    create_user(&home, "cyd").await;
     cluster.agree(&[1, 2, 3, 4, 5]).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_read_replica_holds_no_secret_and_acts_for_nobody() {
     let (mut cluster, _file) = with_sealing_key().await;
 
     // A write by way of the replica is a voter's work, and is there to be read.
     let replica = cluster.client(REPLICA).await;
-    create(&replica, "ada").await.unwrap();
-    create(&replica, "bob").await.unwrap();
+    create_user(&replica, "ada").await;
+    create_user(&replica, "bob").await;
     eventually("what was carried has arrived", async || {
         users(&replica, None)
             .await
@@ -224,10 +214,13 @@ async fn a_read_replica_holds_no_secret_and_acts_for_nobody() {
     })
     .await;
     let again = CreateUserRequest { request_id: "again".to_owned(), ..user("ada") };
-    let refused = call::<_, CreateUserResponse>(&replica, CREATE_USER, again).await.unwrap_err();
+    let refused =
+        retry(async || call::<_, CreateUserResponse>(&replica, CREATE_USER, again.clone()).await)
+            .await
+            .unwrap_err();
     assert_eq!(refused.code(), Code::AlreadyExists, "a voter's refusal comes back: {refused}");
     for name in ["ada", "bob"] {
-        put_policy(&replica, name, MAY_LIST).await.unwrap();
+        set_policy(&replica, name, MAY_LIST).await;
     }
 
     // Keys that are made by way of it work there; bob's is used at home alone.
@@ -254,9 +247,9 @@ async fn a_read_replica_holds_no_secret_and_acts_for_nobody() {
     }
     users(&ada, None).await.unwrap();
     authorize(&replica, question()).await.unwrap();
-    let refused = users(&bob, None).await.unwrap_err();
+    let refused = rejection(&bob, &ListUsersRequest::default()).await;
     assert!(refused.message().contains("holds no secrets"), "{refused}");
-    let refused = create(&replica, "cyd").await.unwrap_err();
+    let refused = rejection(&replica, &user("cyd")).await;
     assert_eq!(refused.code(), Code::Unavailable, "{refused}");
 
     for voter in VOTERS {
@@ -266,15 +259,15 @@ async fn a_read_replica_holds_no_secret_and_acts_for_nobody() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_voter_of_one_group_speaks_for_no_client_of_another() {
     let cluster = Cluster::running().await;
     let home = cluster.client(1).await;
     let add = AddGroupRequest { voters: vec![4], ..AddGroupRequest::default() };
-    let added: AddGroupResponse = call(&home, ADD_GROUP, add).await.unwrap();
+    let added = setup(&home, &add).await;
     eventually("n4 votes in a group of its own", async || {
         let client = cluster.client(4).await;
-        let said: DescribeClusterResponse =
-            call(&client, DESCRIBE, DescribeClusterRequest {}).await.unwrap();
+        let said = setup(&client, &DescribeClusterRequest {}).await;
         let own = said.groups.iter().find(|group| group.id == added.group);
         own.is_some_and(|g| g.voters == [4] && !g.changing && g.apply_version == APPLY_VERSION)
     })
@@ -293,9 +286,9 @@ async fn a_voter_of_one_group_speaks_for_no_client_of_another() {
 
     // Its own clients notice nothing: it brings their calls to those who vote.
     let there = cluster.client(4).await;
-    create(&there, "ada").await.unwrap();
+    create_user(&there, "ada").await;
     for id in [2, 1] {
         let lead = TransferLeaderRequest { id, groups: vec![1] };
-        let _done: TransferLeaderResponse = call(&there, TRANSFER, lead).await.unwrap();
+        setup(&there, &lead).await;
     }
 }

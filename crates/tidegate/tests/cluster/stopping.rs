@@ -1,52 +1,82 @@
-//! Nodes are stopped and started one after the other, as for an upgrade: no call fails, and writes hardly wait.
+//! A rolling restart, as for an upgrade: no request fails, and writes barely wait.
 
 use std::{
     collections::BTreeSet,
     sync::{
         Arc,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::{Duration, Instant},
 };
 
-use crate::harness::{Cluster, NODES, Profile, create, users};
+use tidegate_client::Client;
 
-/// An election alone takes longer in these clusters.
-const GAP_MAX: Duration = Duration::from_millis(900);
-/// How long the others work between two restarts.
-const BETWEEN: Duration = Duration::from_secs(2);
+use crate::{
+    harness::{Cluster, NODES, create, eventually, users},
+    marks,
+};
 
-/// Makes users by way of a node that stays, each once. Gives their names and the longest that one took.
-async fn write(profile: Profile, stop: Arc<AtomicBool>) -> (BTreeSet<String>, Duration) {
-    let client = profile.connect(5).await.unwrap();
+#[derive(Default)]
+struct Progress {
+    stop: AtomicBool,
+    writes: AtomicUsize,
+}
+
+/// Creates users without retrying. Returns their names and the longest latency.
+async fn write(client: Client, progress: Arc<Progress>) -> (BTreeSet<String>, Duration) {
     let (mut made, mut longest) = (BTreeSet::new(), Duration::ZERO);
-    while !stop.load(Ordering::Relaxed) {
+    while !progress.stop.load(Ordering::Relaxed) {
         let name = format!("user{}", made.len());
         let began = Instant::now();
         create(&client, &name).await.unwrap();
         longest = longest.max(began.elapsed());
         made.insert(name);
+        progress.writes.fetch_add(1, Ordering::Relaxed);
     }
     (made, longest)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn voters_that_are_stopped_hand_over_first() {
+/// Restarts each voter gracefully under load. Returns the longest write latency.
+async fn rolling_restart() -> Duration {
     let mut cluster = Cluster::running().await;
     cluster.agree(&NODES).await;
-    let stop = Arc::new(AtomicBool::new(false));
-    let writer = tokio::spawn(write(cluster.profile.clone(), Arc::clone(&stop)));
+    let progress = Arc::new(Progress::default());
+    let writer = tokio::spawn(write(cluster.client(5).await, Arc::clone(&progress)));
+    let settle = async |cluster: &Cluster| {
+        let target = progress.writes.load(Ordering::Relaxed) + 10;
+        marks::rounds(cluster, &NODES, 1).await;
+        eventually("writes continue", async || {
+            writer.is_finished() || progress.writes.load(Ordering::Relaxed) >= target
+        })
+        .await;
+    };
+    settle(&cluster).await;
     for node in [1, 2, 3] {
-        tokio::time::sleep(BETWEEN).await;
         cluster.stop(node).await;
         cluster.start(node);
-        cluster.serves(node).await;
+        settle(&cluster).await;
     }
-    tokio::time::sleep(BETWEEN).await;
-    stop.store(true, Ordering::Relaxed);
+    progress.stop.store(true, Ordering::Relaxed);
     let (made, longest) = writer.await.unwrap();
-    eprintln!("{} writes, the longest took {} ms", made.len(), longest.as_millis());
-    assert!(longest < GAP_MAX, "{longest:?}");
+    println!("{} writes, the longest took {longest:?}", made.len());
     cluster.agree(&NODES).await;
     assert_eq!(users(&cluster.client(3).await, None).await.unwrap(), made);
+    longest
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
+async fn no_write_fails_during_a_rolling_restart() {
+    rolling_restart().await;
+}
+
+mod release {
+    use super::*;
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "release check"]
+    async fn a_stopping_voter_transfers_leadership_faster_than_an_election() {
+        let longest = rolling_restart().await;
+        assert!(longest < Duration::from_millis(900), "{longest:?}");
+    }
 }

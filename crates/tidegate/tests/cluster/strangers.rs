@@ -1,11 +1,9 @@
 //! What a node's certificate is worth: a read replica may not speak for the cluster, nor in a group that it does not vote in; and who was
 //! removed is no peer any more, however long its certificate lasts. Who has none keeps no node out.
 
-use std::{
-    sync::Arc,
-    time::{Duration, Instant},
-};
+use std::sync::Arc;
 
+use futures::FutureExt as _;
 use hyper_util::rt::TokioIo;
 use prost::Message as _;
 use tidegate_model::{
@@ -14,15 +12,12 @@ use tidegate_model::{
     membership::{Change, ReadmitNode},
 };
 use tidegate_proto::{
-    cluster::v1::{
-        Node, RegisterNodeRequest, RegisterNodeResponse, RemoveNodeRequest, RemoveNodeResponse,
-    },
+    cluster::v1::{Node, RegisterNodeRequest, RemoveNodeRequest},
     peer::v1::{
         ForwardRequest, RaftRequest, ReadIndexRequest, peer_service_client::PeerServiceClient,
         raft_response::Result as Answer,
     },
 };
-use tokio::io::AsyncReadExt as _;
 use tokio_rustls::{
     TlsConnector,
     rustls::{
@@ -36,10 +31,7 @@ use tonic::{
 };
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::harness::{Cluster, call, create, eventually, tidegate};
-
-const REGISTER: &str = "/tidegate.cluster.v1.ClusterService/RegisterNode";
-const REMOVE: &str = "/tidegate.cluster.v1.ClusterService/RemoveNode";
+use crate::harness::{Cluster, Endpoint, TIMEOUT, create, eventually, setup};
 
 /// The peer door of a node, opened with another node's certificate.
 pub(crate) async fn as_node(
@@ -80,7 +72,7 @@ pub(crate) async fn as_node(
             connector.connect(name, stream).await.map(TokioIo::new)
         }
     });
-    let endpoint = Endpoint::from_static("http://peer").timeout(Duration::from_secs(10));
+    let endpoint = Endpoint::from_static("http://peer").timeout(TIMEOUT);
     PeerServiceClient::new(endpoint.connect_with_connector(dial).await.unwrap())
 }
 
@@ -119,11 +111,7 @@ async fn a_certificate_alone_is_not_enough() {
     // n2 votes in the directory: its word is the cluster's, and is judged as a command.
     as_node(&cluster, 2, 1).await.forward(forged()).await.unwrap();
 
-    let done = tidegate()
-        .args(["dev", "--add-node", "6:us-east-1", "--data"])
-        .arg(cluster.path())
-        .status();
-    assert!(done.unwrap().success());
+    cluster.add_node(6, "us-east-1");
     let node = Node {
         id: 6,
         region: "us-east-1".to_owned(),
@@ -134,13 +122,13 @@ async fn a_certificate_alone_is_not_enough() {
     let mut stranger = as_node(&cluster, 6, 1).await;
     assert_eq!(stranger.read_index(ask.clone()).await.unwrap_err().code(), Code::PermissionDenied);
     let message = RegisterNodeRequest { request_id: "join".to_owned(), node: Some(node) };
-    let _registered: RegisterNodeResponse = call(&home, REGISTER, message).await.unwrap();
+    setup(&home, &message).await;
     eventually("who is registered is a peer", async || {
         stranger.clone().read_index(ask.clone()).await.is_ok()
     })
     .await;
     let message = RemoveNodeRequest { request_id: "leave".to_owned(), id: 6 };
-    let _removed: RemoveNodeResponse = call(&home, REMOVE, message).await.unwrap();
+    setup(&home, &message).await;
     eventually("who was removed is none any more", async || {
         stranger
             .clone()
@@ -151,61 +139,8 @@ async fn a_certificate_alone_is_not_enough() {
     .await;
 }
 
-/// Connections that say nothing, and come again when they are thrown out.
-fn flood(address: &str, count: u32) -> tokio::task::JoinSet<()> {
-    let mut idle = tokio::task::JoinSet::new();
-    for _ in 0..count {
-        let address = address.to_owned();
-        idle.spawn(async move {
-            loop {
-                if let Ok(mut stream) = tokio::net::TcpStream::connect(&address).await {
-                    let _end = stream.read(&mut [0]).await;
-                }
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
-        });
-    }
-    idle
-}
-
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn connections_that_say_nothing_keep_no_node_out() {
-    const PLACES: u32 = 64;
-    let mut cluster = Cluster::laid_out().await;
-    let mut ports = Vec::new();
-    for node in [1, 3] {
-        cluster.configure(node, |settings| {
-            ports.push(settings["listen"]["peer"].as_str().unwrap().to_owned());
-            let limits =
-                toml::Table::from_iter([("connections_max".to_owned(), i64::from(PLACES).into())]);
-            settings.insert("limits".to_owned(), limits.into());
-        });
-    }
-    cluster.start_all().await;
-    // How long a node needs until it writes again, which takes the other voters.
-    let mut again = async |name: &str| {
-        cluster.kill_nine(2);
-        cluster.start(2);
-        let begun = Instant::now();
-        cluster.serves(2).await;
-        let back = cluster.client(2).await;
-        eventually("it writes", async || create(&back, name).await.is_ok()).await;
-        begun.elapsed()
-    };
-    // A node whose peers remember a recent run waits 1.5 s to see if that run goes on. Both restarts must include this wait.
-    again("first").await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    let peace = again("ada").await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    // A silent connection is dropped after 5 s anyway. So the flood begins only now: else that alone would nearly meet the bound.
-    let _idle: Vec<_> = ports.iter().map(|port| flood(port, 3 * PLACES)).collect();
-    tokio::time::sleep(Duration::from_millis(100)).await;
-    let flooded = again("bob").await;
-    println!("it writes again after {flooded:.2?}, and after {peace:.2?} in peace");
-    assert!(flooded < peace + Duration::from_secs(2), "{flooded:?}, and {peace:?} in peace");
-}
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn watches_without_a_signature_give_way_to_new_ones() {
     const AT_ONCE: usize = 1_024;
     let mut cluster = Cluster::laid_out().await;
@@ -223,17 +158,82 @@ async fn watches_without_a_signature_give_way_to_new_ones() {
             open.push(watch(&channel).await.unwrap());
         }
     }
-    let ended = async |watch: &mut Streaming<_>| {
-        loop {
-            match tokio::time::timeout(Duration::from_millis(1), watch.message()).await {
-                Ok(Ok(Some(_))) => {}
-                next => return next.is_ok(),
-            }
+    // Reads what has arrived, without waiting for more.
+    let is_open = |watch: &mut Streaming<_>| loop {
+        match tokio::task::unconstrained(watch.message()).now_or_never() {
+            Some(Ok(Some(_))) => {}
+            next => return next.is_none(),
         }
     };
-    let mut over = 0;
-    for watch in &mut open {
-        over += usize::from(ended(watch).await);
+    eventually("the excess watches end", async || {
+        open.retain_mut(is_open);
+        open.len() <= AT_ONCE
+    })
+    .await;
+    assert_eq!(open.len(), AT_ONCE);
+}
+
+mod release {
+    use std::time::{Duration, Instant};
+
+    use tokio::io::AsyncReadExt as _;
+
+    use super::*;
+
+    /// Connections that say nothing, and come again when they are thrown out.
+    fn flood(address: &str, count: u32) -> tokio::task::JoinSet<()> {
+        let mut idle = tokio::task::JoinSet::new();
+        for _ in 0..count {
+            let address = address.to_owned();
+            idle.spawn(async move {
+                loop {
+                    if let Ok(mut stream) = tokio::net::TcpStream::connect(&address).await {
+                        let _end = stream.read(&mut [0]).await;
+                    }
+                    tokio::time::sleep(Duration::from_millis(100)).await;
+                }
+            });
+        }
+        idle
     }
-    assert_eq!(over, open.len() - AT_ONCE);
+
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    #[ignore = "release check"]
+    async fn connections_that_say_nothing_keep_no_node_out() {
+        const PLACES: u32 = 64;
+        let mut cluster = Cluster::laid_out().await;
+        let mut ports = Vec::new();
+        for node in [1, 3] {
+            cluster.configure(node, |settings| {
+                ports.push(settings["listen"]["peer"].as_str().unwrap().to_owned());
+                let limits = toml::Table::from_iter([(
+                    "connections_max".to_owned(),
+                    i64::from(PLACES).into(),
+                )]);
+                settings.insert("limits".to_owned(), limits.into());
+            });
+        }
+        cluster.start_all().await;
+        // How long a node needs until it writes again, which takes the other voters.
+        let mut again = async |name: &str| {
+            cluster.kill_nine(2);
+            cluster.start(2);
+            let begun = Instant::now();
+            cluster.serves(2).await;
+            let back = cluster.client(2).await;
+            eventually("it writes", async || create(&back, name).await.is_ok()).await;
+            begun.elapsed()
+        };
+        // A node whose peers remember a recent run waits 1.5 s to see if that run goes on. Both restarts must include this wait.
+        again("first").await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        let peace = again("ada").await;
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        // A silent connection is dropped after 5 s anyway. So the flood begins only now: else that alone would nearly meet the bound.
+        let _idle: Vec<_> = ports.iter().map(|port| flood(port, 3 * PLACES)).collect();
+        tokio::time::sleep(Duration::from_millis(100)).await;
+        let flooded = again("bob").await;
+        println!("it writes again after {flooded:.2?}, and after {peace:.2?} in peace");
+        assert!(flooded < peace + Duration::from_secs(2), "{flooded:?}, and {peace:?} in peace");
+    }
 }

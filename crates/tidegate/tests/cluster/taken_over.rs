@@ -19,7 +19,7 @@ use tidegate_replica::{Dot, Frame, GroupId, Message, NodeId, Origin, Record, Sta
 use tonic::Code;
 
 use crate::{
-    harness::{Cluster, authorize, create, eventually, question, status, users},
+    harness::{Cluster, authorize, create_user, eventually, question, status, users},
     strangers::as_node,
 };
 
@@ -145,12 +145,13 @@ async fn connect(cluster: &Cluster, node: u64, credentials: Credentials) -> Clie
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_read_replica_that_was_taken_forges_nothing_at_others() {
     let mut cluster = Cluster::laid_out().await;
     cluster.environment.push(("TIDEGATE_LOG".to_owned(), "info,openraft=off".to_owned()));
     cluster.start_all().await;
     let home = cluster.client(1).await;
-    create(&home, "ada").await.unwrap();
+    create_user(&home, "ada").await;
     eventually("every node has named its key", async || {
         let logs = [1, 2, 3, 4, 5].map(|n| fs::read_to_string(cluster.log(n)).unwrap_or_default());
         logs.iter().all(|log| log.contains("the signing key of this node is known"))
@@ -181,7 +182,7 @@ async fn a_read_replica_that_was_taken_forges_nothing_at_others() {
     }
 
     // What is genuine goes on arriving, also by way of a node that heard all that.
-    create(&home, "bob").await.unwrap();
+    create_user(&home, "bob").await;
     cluster.start(TAKEN);
     cluster.agree(&[1, 2, 3, 4, 5]).await;
     for node in [4, TAKEN] {

@@ -35,6 +35,7 @@ fn builds(cluster: &Cluster, node: u64, version: i64) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn nodes_are_upgraded_one_by_one_and_no_version_is_used_before_all_voters_know_it() {
     let mut cluster = Cluster::laid_out().await;
     for node in NODES {

@@ -14,7 +14,7 @@ use tidegate_proto::cluster::v1::{
 };
 use tonic::Code;
 
-use crate::harness::{Cluster, NODES, Profile, call, create, eventually, status, users};
+use crate::harness::{Cluster, NODES, Profile, call, create, eventually, setup, status, users};
 
 const CHANGE: &str = "/tidegate.cluster.v1.ClusterService/ChangeVoters";
 const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
@@ -61,6 +61,7 @@ async fn write(profile: Profile, stop: Arc<AtomicBool>) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn voters_change_under_load_and_lose_nothing() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
@@ -72,14 +73,14 @@ async fn voters_change_under_load_and_lose_nothing() {
     let joined = cluster.join(6, "eu-central-1").await;
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write(cluster.profile.clone(), Arc::clone(&stop)));
-    let _changed: ChangeVotersResponse = call(&home, CHANGE, change(&[2, 3, 6])).await.unwrap();
+    setup(&home, &change(&[2, 3, 6])).await;
     settled(&cluster, 4, &[2, 3, 6]).await;
 
     // Two of the three are a quorum, and the new one counts.
     cluster.kill_nine(2);
     let third = cluster.client(3).await;
     eventually("a leader is found", async || create(&third, "without-n2").await.is_ok()).await;
-    let _changed: ChangeVotersResponse = call(&third, CHANGE, change(&[1, 3, 6])).await.unwrap();
+    setup(&third, &change(&[1, 3, 6])).await;
     settled(&cluster, 4, &[1, 3, 6]).await;
     tokio::time::sleep(Duration::from_secs(1)).await;
     eventually("the writer has come far", async || {
@@ -92,7 +93,7 @@ async fn voters_change_under_load_and_lose_nothing() {
     cluster.start(2);
     settled(&cluster, 2, &[1, 3, 6]).await;
     cluster.agree(&NODES).await;
-    let sixth = cluster.profile.connect_to(&joined).await.unwrap();
+    let sixth = cluster.client_at(&joined).await;
     let on_the_new_voter = users(&sixth, None).await.unwrap();
     assert!(made.len() > 20, "only {} writes", made.len());
     for node in NODES {

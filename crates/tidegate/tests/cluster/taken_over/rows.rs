@@ -3,7 +3,7 @@
 //! They share a cluster, and each says by itself if it still works. A voter of one small group is tried in
 //! `secrets.rs`.
 
-use std::{panic::AssertUnwindSafe, time::Duration};
+use std::panic::AssertUnwindSafe;
 
 use futures::FutureExt as _;
 use tidegate_model::{Command, Envelope, recovery::RecoverGroups, region::VoidSessions};
@@ -20,13 +20,12 @@ use tidegate_store::{Engine as _, SledEngine, SledOptions, Tree};
 use super::*;
 use crate::{
     copies::folder,
-    harness::{NODES, tidegate},
+    harness::{NODES, create_user, tidegate},
+    marks,
     quarantine::{assume, cut, known_everywhere, refusal, user_with_key, with_role},
 };
 
 const ROOT: &str = "arn:aws:iam::000000000001:root";
-/// In this time a node has merged what it was sent.
-const MERGED: Duration = Duration::from_secs(1);
 
 fn write(node: u64, incarnation: u32, key: &RegionKey, value: &impl prost::Message) -> Message {
     let origin = Origin::Node { node: NodeId(node), incarnation };
@@ -105,7 +104,7 @@ async fn keeps_no_session_alive(cluster: &Cluster, ada: &Credentials) {
         &[write(TAKEN, 1, &RegionKey::Void(1, void.role.clone()), &void)],
     )
     .await;
-    tokio::time::sleep(MERGED).await;
+    marks::rounds(cluster, &[1, 2, 3, 4], 2).await;
     let session = assume(&root.with_credentials(ada.clone()), "stolen").await.unwrap();
     root.send(&VoidSessionsRequest { role_arn: role.arn, issued_before: None }).await.unwrap();
     assert_eq!(refusal(cluster, 1, &session).await, "SESSION_VOID");
@@ -117,15 +116,15 @@ async fn names_no_false_issuer(cluster: &Cluster, ada: &Credentials) {
         quarantine(TAKEN, 3, &cluster.profile.access_key_id, ROOT),
     ];
     say(cluster, 1, Lane::Urgent, &forged).await;
-    tokio::time::sleep(MERGED).await;
+    marks::rounds(cluster, &[1, 2, 3], 2).await;
     assert_eq!(refusal(cluster, 1, ada).await, "");
-    create(&cluster.client(1).await, "still-the-operator").await.unwrap();
+    create_user(&cluster.client(1).await, "still-the-operator").await;
 }
 
 async fn fills_no_clock(cluster: &mut Cluster) {
     let many: Vec<_> = (100..400).map(|n| quarantine(TAKEN, n, "AKIA", ROOT)).collect();
     say(cluster, 3, Lane::Urgent, &many).await;
-    tokio::time::sleep(3 * MERGED).await;
+    marks::persisted(cluster, &[1, 2, 3]).await;
     cluster.kill_nine(3);
     let any = std::ops::Bound::Unbounded;
     let origins = store(cluster, 3).scan(Tree::Clock, any, any, usize::MAX).unwrap().len();
@@ -156,13 +155,14 @@ async fn holds(promise: impl Future<Output = ()>) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn attacks_that_once_worked_fail() {
     let mut cluster = Cluster::running().await;
     let root = cluster.client(1).await;
     let (ada, bob) = (with_role(&cluster, &root).await, user_with_key(&root, "bob").await);
     // It answers once its key is known.
     assume(&connect(&cluster, TAKEN, ada.clone()).await, "first").await.unwrap();
-    cluster.upgraded().await;
+    marks::rounds(&cluster, &NODES, 1).await;
     cluster.kill_nine(TAKEN);
     let seed = store(&cluster, TAKEN).get(Tree::Store, b"signing").unwrap().unwrap();
     let mut held = vec![
@@ -182,10 +182,11 @@ async fn attacks_that_once_worked_fail() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn a_read_replica_s_own_sessions_count_only_there() {
     let cluster = Cluster::running().await;
     let ada = with_role(&cluster, &cluster.client(1).await).await;
-    cluster.upgraded().await;
+    marks::rounds(&cluster, &NODES, 1).await;
     let far = connect(&cluster, 5, ada).await;
     known_everywhere(&cluster, &assume(&far, "carried").await.unwrap()).await;
     cut(&cluster, true).await;

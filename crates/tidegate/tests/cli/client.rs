@@ -1,20 +1,25 @@
 //! The binary as a person and a script meet it: outputs, errors and exit codes against one development cluster.
 
-#![expect(
-    clippy::unwrap_used,
-    clippy::indexing_slicing,
-    reason = "a test may stop where it stands"
-)]
+#![expect(clippy::indexing_slicing, reason = "test helpers fail by panicking")]
 
 use std::{
     io::{BufRead, BufReader, Write},
     path::Path,
     process::{Child, Command, Output, Stdio},
     thread,
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use serde_json::Value;
+
+/// Polls until `condition` is true, and fails the test if it never is.
+fn eventually(what: &str, mut condition: impl FnMut() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(120);
+    while !condition() {
+        assert!(Instant::now() < deadline, "timed out waiting until {what}");
+        thread::sleep(Duration::from_millis(100));
+    }
+}
 
 struct Dev(Child);
 
@@ -87,6 +92,8 @@ fn the_command_line_does_what_it_says() {
         assert!(said.contains(needle), "{words}: {said}");
     };
 
+    // Reads are eventually consistent. With this model each command sees the previous one's write.
+    ok("cluster set-propagation none");
     let json: Value =
         serde_json::from_str(&ok("user create ada --path /eng/ --tag team=blue -o json")).unwrap();
     assert_eq!(json.pointer("/user/arn").unwrap(), "arn:aws:iam::000000000001:user/eng/ada");
@@ -115,6 +122,33 @@ fn the_command_line_does_what_it_says() {
     ok("group add-user team1 ada");
     assert!(ok("user groups ada").contains("team1"));
 
+    an_attached_policy_takes_effect(folder, &ok, &fails);
+
+    let made: Value = serde_json::from_str(&ok("policy create mine - -o json")).unwrap();
+    let arn = made.pointer("/policy/arn").unwrap().as_str().unwrap().to_owned();
+    ok(&format!("policy add-version {arn} - --set-as-default"));
+    assert!(ok(&format!("policy versions {arn}")).contains("v2"));
+    ok(&format!("role create deploy --trust {}", write(folder).display()));
+    ok(&format!("role attach deploy {arn}"));
+    assert!(ok(&format!("policy entities {arn}")).contains("deploy"));
+    fails(&format!("policy delete {arn}"), 1, "DELETE_CONFLICT");
+
+    ok("cluster set-propagation instant");
+    the_cluster_shows_itself(folder, &ok, &fails);
+
+    changes_keep_their_names(&ok);
+    ok("cluster set-propagation none");
+    credentials_go_into_profiles(folder, &ok, &fails);
+    pipes_end_quietly(folder);
+    a_session_keeps_one_token(folder);
+}
+
+fn an_attached_policy_takes_effect(
+    folder: &Path,
+    ok: &dyn Fn(&str) -> String,
+    fails: &dyn Fn(&str, i32, &str),
+) {
+    ok("cluster set-propagation instant");
     let attached =
         run(folder, "user attach ada arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess --wait", "");
     assert!(attached.status.success());
@@ -128,22 +162,7 @@ fn the_command_line_does_what_it_says() {
     );
     fails(&format!("authorize s3:GetObject {ada} --consistency bounded:0ms"), 4, "TOO_STALE");
     assert!(ok("user attached ada -o yaml").contains("policy_name: AmazonS3ReadOnlyAccess"));
-
-    let made: Value = serde_json::from_str(&ok("policy create mine - -o json")).unwrap();
-    let arn = made.pointer("/policy/arn").unwrap().as_str().unwrap().to_owned();
-    ok(&format!("policy add-version {arn} - --set-as-default"));
-    assert!(ok(&format!("policy versions {arn}")).contains("v2"));
-    ok(&format!("role create deploy --trust {}", write(folder).display()));
-    ok(&format!("role attach deploy {arn}"));
-    assert!(ok(&format!("policy entities {arn}")).contains("deploy"));
-    fails(&format!("policy delete {arn}"), 1, "DELETE_CONFLICT");
-
-    the_cluster_shows_itself(folder, &ok, &fails);
-
-    changes_keep_their_names(&ok);
-    credentials_go_into_profiles(folder, &ok, &fails);
-    pipes_end_quietly(folder);
-    a_session_keeps_one_token(folder);
+    ok("cluster set-propagation none");
 }
 
 fn the_cluster_shows_itself(
@@ -157,12 +176,7 @@ fn the_cluster_shows_itself(
     assert!(ok("whoami").contains("arn:aws:iam::000000000001:root"));
     propagation_is_what_its_model_says(ok, fails);
     a_region_is_cut_off_in_one_call(ok, fails);
-    // What was held up by the links is on its way.
-    let mut tries = 0;
-    while !run(folder, "doctor", ALL).status.success() && tries < 60 {
-        tries += 1;
-        thread::sleep(Duration::from_millis(500));
-    }
+    eventually("the cluster is healthy again", || run(folder, "doctor", ALL).status.success());
     the_doctor_says_what_is_wrong(ok);
 }
 
@@ -195,6 +209,7 @@ fn propagation_is_what_its_model_says(
     fails(&format!("wait {second} --scope nodes:n5 --timeout 1s"), 3, "not yet at: n5");
     ok("user get frozen-1 --at n5");
     fails("user get frozen-2 --at n5", 1, "NO_SUCH_ENTITY");
+    eventually("the change reaches n5", || ok("cluster held --at n5").contains("user/frozen-2"));
     let held: Value = serde_json::from_str(&ok("cluster held --at n5 -o json")).unwrap();
     assert_eq!(held["changes"][0]["held"], true, "{held}");
     assert_eq!(held["changes"][0]["what"], serde_json::json!(["user/frozen-2 created"]));
@@ -207,8 +222,11 @@ fn propagation_is_what_its_model_says(
     fails(&format!("cluster hold {second} --at n5"), 1, "decides here already");
     fails(&format!("cluster hold {second} --at n1"), 1, "hold the change at a node of another");
     ok("cluster set-propagation aws-like --seed 7");
+    // The freeze keeps the change from taking effect before the hold is placed.
+    ok("cluster freeze --at n4");
     let third = token("user create slow");
     ok(&format!("cluster hold {third} --at n4"));
+    ok("cluster thaw");
     ok(&format!("wait {third} --scope nodes:n5"));
     fails(&format!("wait {third} --scope nodes:n4 --timeout 3s"), 3, "not yet at: n4");
     ok(&format!("cluster release {third} --at n4"));
@@ -219,10 +237,13 @@ fn propagation_is_what_its_model_says(
     ok("cluster set-propagation none");
     ok("user create settled");
     ok("user get settled --at n5");
-    ok("cluster set-propagation instant");
-    ok("user create late");
-    fails("user get late --at n5", 1, "NO_SUCH_ENTITY");
     ok("cluster clear-links");
+    ok("cluster set-propagation instant");
+    ok("cluster partition ap-southeast-2");
+    let late = token("user create late");
+    fails("user get late --at n5", 1, "NO_SUCH_ENTITY");
+    ok("cluster heal");
+    ok(&format!("wait {late}"));
 }
 
 fn a_region_is_cut_off_in_one_call(ok: &dyn Fn(&str) -> String, fails: &dyn Fn(&str, i32, &str)) {

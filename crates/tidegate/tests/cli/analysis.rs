@@ -1,8 +1,4 @@
-//! The commands that ask backwards, as a person and a script meet them: no cluster, no credentials.
-
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
-
-mod common;
+//! Offline policy analysis: `who-can`, `what-can`, `compare` and `external`.
 
 use std::fs;
 

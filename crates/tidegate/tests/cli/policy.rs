@@ -1,9 +1,5 @@
 //! The commands on policies in files, as a person and a script meet them: no cluster, no credentials.
 
-#![expect(clippy::unwrap_used, reason = "a test may stop where it stands")]
-
-mod common;
-
 use std::{fs, path::Path};
 
 use serde_json::Value;

@@ -1,0 +1,8 @@
+//! Tests of the command line: output, errors and exit codes.
+
+#![expect(clippy::unwrap_used, reason = "test helpers fail by panicking")]
+
+mod analysis;
+mod client;
+mod common;
+mod policy;
