@@ -1,5 +1,6 @@
-//! Connections that are black-holed: nothing is refused or closed, nothing passes, and what was open then never passes anything again, as
-//! behind a firewall that has forgotten it. A quarantine issued meanwhile reaches every node once the network heals.
+//! Black-holed connections: nothing is refused or closed, nothing passes, and connections that were
+//! open never recover, as behind a firewall that has dropped their state. A quarantine issued
+//! meanwhile reaches every node once the network heals.
 //!
 //! Every node is called by way of a proxy, which finds out from the kernel whether the node that stands alone calls.
 

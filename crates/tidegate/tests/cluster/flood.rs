@@ -1,6 +1,6 @@
 //! Heavy write load for the crash tests' release checks: many writers replace one policy.
 //!
-//! Only such a load writes large blocks and ends epochs, so only it lets a crash hit an index merge.
+//! Only such a load writes large blocks and ends epochs, which lets a crash hit an index merge.
 
 use std::{
     collections::BTreeSet,

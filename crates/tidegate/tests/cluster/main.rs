@@ -7,7 +7,7 @@
 //! |---|---|
 //! | smoke tests | `cargo test --workspace --test cluster` |
 //! | integration tier | `... -- --ignored --skip release:: --test-threads=4` |
-//! | release checks: timings and long runs | `... --release -- --ignored release:: --test-threads=1` |
+//! | release checks | `... --release -- --ignored release:: --test-threads=1` |
 //!
 //! Tests with `privileged::` in their path need root, loop devices and e2fsprogs. Randomized tests
 //! print their seed and read it from `TIDEGATE_TEST_SEED`. `TIDEGATE_PROGRAM` selects another

@@ -25,7 +25,7 @@ const MIB: u64 = 1 << 20;
 
 /// One voter whose data lies on a disk that can lose power.
 struct Machine {
-    /// The file system that holds the image. It is unmounted before the cluster's folder is removed.
+    /// The file system that holds the image, unmounted before the cluster's folder is removed.
     below: Mounted,
     cluster: Cluster,
     fsync: bool,

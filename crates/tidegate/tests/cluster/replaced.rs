@@ -47,7 +47,7 @@ pub(crate) async fn no_write(cluster: &Cluster, nodes: &[u64]) {
     join_all(nodes.iter().map(rejects)).await;
 }
 
-/// Starts nodes whose stores are new or outdated, and waits until they report that they cannot vote.
+/// Starts nodes with new or outdated stores, and waits until they report that they cannot vote.
 async fn start_without_votes(cluster: &mut Cluster, nodes: &[u64]) {
     let before: Vec<usize> = nodes.iter().map(|node| cluster.logged(*node, NOT_VOTING)).collect();
     for node in nodes {

@@ -224,12 +224,14 @@ mod release {
             eventually("it writes", async || create(&back, name).await.is_ok()).await;
             begun.elapsed()
         };
-        // A node whose peers remember a recent run waits 1.5 s to see if that run goes on. Both restarts must include this wait.
+        // A node whose peers remember a recent run waits 1.5 s to see if that run continues. Both
+        // measured restarts must include this wait.
         again("first").await;
         tokio::time::sleep(Duration::from_secs(1)).await;
         let peace = again("ada").await;
         tokio::time::sleep(Duration::from_secs(1)).await;
-        // A silent connection is dropped after 5 s anyway. So the flood begins only now: else that alone would nearly meet the bound.
+        // Idle connections time out after 5 s, which alone would nearly meet the bound if the flood
+        // began earlier.
         let _idle: Vec<_> = ports.iter().map(|port| flood(port, 3 * PLACES)).collect();
         tokio::time::sleep(Duration::from_millis(100)).await;
         let flooded = again("bob").await;

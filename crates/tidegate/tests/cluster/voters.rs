@@ -14,7 +14,9 @@ use tidegate_proto::cluster::v1::{
 };
 use tonic::Code;
 
-use crate::harness::{Cluster, NODES, Profile, call, create, eventually, setup, status, users};
+use crate::harness::{
+    Cluster, NODES, Profile, call, create, eventually, setup, status, users, users_strong,
+};
 
 const CHANGE: &str = "/tidegate.cluster.v1.ClusterService/ChangeVoters";
 const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
@@ -82,9 +84,11 @@ async fn voters_change_under_load_and_lose_nothing() {
     eventually("a leader is found", async || create(&third, "without-n2").await.is_ok()).await;
     setup(&third, &change(&[1, 3, 6])).await;
     settled(&cluster, 4, &[1, 3, 6]).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    eventually("the writer has come far", async || {
-        users(&third, None).await.is_ok_and(|all| all.contains("written20"))
+    let so_far = users_strong(&third).await.len();
+    eventually("writes continue under the new voters", async || {
+        users(&third, None)
+            .await
+            .is_ok_and(|all| all.len() > so_far + 5 && all.contains("written20"))
     })
     .await;
     stop.store(true, Ordering::Relaxed);
@@ -94,7 +98,7 @@ async fn voters_change_under_load_and_lose_nothing() {
     settled(&cluster, 2, &[1, 3, 6]).await;
     cluster.agree(&NODES).await;
     let sixth = cluster.client_at(&joined).await;
-    let on_the_new_voter = users(&sixth, None).await.unwrap();
+    let on_the_new_voter = users_strong(&sixth).await;
     assert!(made.len() > 20, "only {} writes", made.len());
     for node in NODES {
         let there = users(&cluster.client(node).await, None).await.unwrap();
