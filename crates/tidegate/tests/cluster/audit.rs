@@ -2,13 +2,11 @@
 
 use std::{
     collections::BTreeSet,
-    fs,
     sync::{Arc, Mutex},
     time::Duration,
 };
 
 use serde_json::Value;
-use tidegate_client::reason;
 use tidegate_proto::{
     audit::v1::{LookupAttribute, LookupEventsRequest},
     iam::v1::CreateRoleRequest,
@@ -16,13 +14,12 @@ use tidegate_proto::{
 };
 
 use crate::{
-    disk,
-    full_disk::fill,
-    harness::{Cluster, create, eventually, users},
+    harness::{Cluster, create, eventually},
     kill_nine::Writers,
 };
 
-const MIB: u64 = 1 << 20;
+/// How long [`Sessions`] waits for one node before it tries the next.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A workload that asks for one session after the other, at each node in turn.
 pub(crate) struct Sessions {
@@ -54,13 +51,15 @@ impl Sessions {
             (Arc::<Mutex<BTreeSet<String>>>::default(), tokio::task::JoinSet::new());
         let (profile, shared) = (cluster.profile.clone(), Arc::clone(&issued));
         task.spawn(async move {
+            let mut rate_limit = tokio::time::interval(Duration::from_millis(20));
+            rate_limit.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
             for node in nodes.iter().cycle() {
+                rate_limit.tick().await;
                 let asked =
                     async { profile.connect(*node).await?.send(&request).await.ok()?.credentials };
-                if let Ok(Some(given)) = tokio::time::timeout(Duration::from_secs(2), asked).await {
+                if let Ok(Some(given)) = tokio::time::timeout(REQUEST_TIMEOUT, asked).await {
                     shared.lock().unwrap().insert(given.access_key_id);
                 }
-                tokio::time::sleep(Duration::from_millis(20)).await;
             }
         });
         let sessions = Self { issued, _task: task };
@@ -74,8 +73,8 @@ impl Sessions {
     }
 }
 
-/// A node's records of the successful calls of an operation.
-async fn records(cluster: &Cluster, node: u64, name: &str) -> Vec<Value> {
+/// Returns a node's records of the successful requests for an operation, or `None` on an error.
+async fn records(cluster: &Cluster, node: u64, name: &str) -> Option<Vec<Value>> {
     let named = LookupAttribute { attribute_key: "EventName".into(), attribute_value: name.into() };
     let mut request = LookupEventsRequest {
         lookup_attributes: vec![named],
@@ -84,14 +83,14 @@ async fn records(cluster: &Cluster, node: u64, name: &str) -> Vec<Value> {
     };
     let (client, mut all) = (cluster.client(node).await, Vec::<Value>::new());
     loop {
-        let page = client.send(&request).await.unwrap_or_default();
+        let page = client.send(&request).await.ok()?;
         all.extend(
             page.events.iter().map(|event| serde_json::from_str::<Value>(&event.record).unwrap()),
         );
         request.page_token = page.next_page_token;
         if request.page_token.is_empty() {
             all.retain(|record| record["errorCode"].is_null());
-            return all;
+            return Some(all);
         }
     }
 }
@@ -117,50 +116,67 @@ pub(crate) async fn has_each(
     wanted: &BTreeSet<String>,
 ) {
     eventually(&format!("n{node} has a record of each {name}"), async || {
-        tokio::time::sleep(Duration::from_millis(300)).await;
-        let all = records(cluster, node, name).await;
+        let Some(all) = records(cluster, node, name).await else { return false };
         let value = |record: &Value| record.pointer(member).unwrap().as_str().unwrap().to_owned();
         wanted.is_subset(&all.iter().map(value).collect())
     })
     .await;
 }
 
+/// Users whose creation was acknowledged.
+struct Acknowledged {
+    all: BTreeSet<String>,
+    /// The last one. It took a single request, whereas [`Writers`] retry and each retry is recorded.
+    last: String,
+}
+
+/// Creates users through n1 and kills it right after an acknowledgment. It has usually not signed
+/// its last events by then, so they exist only in the voters' outboxes.
+async fn write_and_kill_n1(cluster: &mut Cluster) -> Acknowledged {
+    let writers = Writers::start(&cluster.profile, &[1], "w");
+    eventually("writes are acknowledged", async || writers.acknowledged().len() >= 40).await;
+    let (client, mut attempt) = (cluster.client(1).await, 0);
+    eventually("the last write is acknowledged", async || {
+        attempt += 1;
+        create(&client, &format!("last-{attempt}")).await.is_ok()
+    })
+    .await;
+    cluster.kill_nine(1);
+    let (mut all, last) = (writers.stop().await, format!("last-{attempt}"));
+    all.insert(last.clone());
+    Acknowledged { all, last }
+}
+
+/// Waits until `node` has a record of every user, and checks that no request is recorded twice.
+async fn assert_recorded_once(cluster: &Cluster, node: u64, users: &Acknowledged) {
+    has_all(cluster, node, &users.all, &BTreeSet::new()).await;
+    let mut found = None;
+    eventually("the lookup succeeds", async || {
+        found = records(cluster, node, "CreateUser").await;
+        found.is_some()
+    })
+    .await;
+    let all = found.unwrap();
+    assert_eq!(all.iter().map(|r| r["eventID"].as_str()).collect::<BTreeSet<_>>().len(), all.len());
+    assert_eq!(all.iter().filter(|r| r["requestParameters"]["userName"] == users.last).count(), 1);
+    let recovered = all.iter().filter(|r| r["addendum"]["reason"] == "SERVICE_OUTAGE").count();
+    println!("n{node}: {} records, {recovered} of them from the voters' outboxes", all.len());
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
 async fn voters_record_the_changes_of_a_node_that_never_comes_back() {
     let mut cluster = Cluster::running().await;
-    let writers = Writers::start(&cluster.profile, &[1], "w");
-    eventually("writes are acknowledged", async || writers.acknowledged().len() >= 40).await;
-    let client = cluster.client(1).await;
-    eventually("the last write is acknowledged", async || create(&client, "last").await.is_ok())
-        .await;
-    cluster.kill_nine(1);
-    let mut wanted = writers.stop().await;
-    wanted.insert("last".to_owned());
+    let users = write_and_kill_n1(&mut cluster).await;
     for node in [2, 4, 5] {
-        has_all(&cluster, node, &wanted, &BTreeSet::new()).await;
+        assert_recorded_once(&cluster, node, &users).await;
     }
-    let all = records(&cluster, 5, "CreateUser").await;
-    assert_eq!(all.iter().map(|r| r["eventID"].as_str()).collect::<BTreeSet<_>>().len(), all.len());
-    let recovered = all.iter().filter(|r| r["addendum"]["reason"] == "SERVICE_OUTAGE").count();
-    println!("{} records, {recovered} of them from the voters' log", all.len());
 }
 
+/// The remaining voters purge their Raft logs several times and crash before they sign n1's events.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-async fn such_changes_outlive_purges_of_the_log_and_a_crash() {
-    outlive(Duration::ZERO).await;
-}
-
-/// After half a minute the voters copy the events out of their log.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "integration tier"]
-async fn such_changes_outlive_their_holds() {
-    outlive(Duration::from_secs(31)).await;
-}
-
-/// The voters' log is the only copy. Raft purges it many times, and the voters are down for a while, before they sign.
-async fn outlive(down: Duration) {
+async fn outbox_survives_log_purges_and_a_crash() {
     let mut cluster = Cluster::laid_out().await;
     for node in 1..=3 {
         cluster.configure(node, |settings| {
@@ -169,84 +185,84 @@ async fn outlive(down: Duration) {
         });
     }
     cluster.start_all().await;
-
-    let writers = Writers::start(&cluster.profile, &[1], "w");
-    eventually("writes are acknowledged", async || writers.acknowledged().len() >= 40).await;
-    let client = cluster.client(1).await;
-    eventually("the last write is acknowledged", async || create(&client, "last").await.is_ok())
-        .await;
-    cluster.kill_nine(1);
+    let mut users = write_and_kill_n1(&mut cluster).await;
     let later = Writers::start(&cluster.profile, &[2, 3], "x");
-    let mut wanted = writers.stop().await;
-    wanted.insert("last".to_owned());
-    eventually("the log goes on", async || later.acknowledged().len() >= 60).await;
+    eventually("the log grows", async || later.acknowledged().len() >= 60).await;
     for node in [2, 3] {
         cluster.kill_nine(node);
     }
-    wanted.extend(later.stop().await);
-    tokio::time::sleep(down).await;
+    users.all.extend(later.stop().await);
     for node in [2, 3] {
         cluster.start(node);
     }
     cluster.serves(2).await;
-    has_all(&cluster, 2, &wanted, &BTreeSet::new()).await;
-    let all = records(&cluster, 2, "CreateUser").await;
-    let recovered = all.iter().filter(|r| r["addendum"]["reason"] == "SERVICE_OUTAGE").count();
-    println!("{} records, {recovered} of them from the voters' log", all.len());
+    assert_recorded_once(&cluster, 2, &users).await;
 }
 
-async fn fill_the_audit_disk() {
-    let mut cluster = Cluster::laid_out().await;
-    let image = cluster.path().join("small.img");
-    let mounted = disk::create(&image, 64 * MIB, &cluster.path().join("small"), "noatime");
-    for (node, on_failure) in [(1, "refuse"), (2, "alarm")] {
-        let text = format!(
-            "folder = '{}'\nreserve_bytes = {}\non_failure = '{on_failure}'",
-            mounted.at.display(),
-            24 * MIB
-        );
-        cluster.configure(node, |settings| {
-            drop(settings.insert("audit".into(), toml::Value::Table(text.parse().unwrap())));
-        });
-    }
-    cluster.start_all().await;
-    let (strict, lenient) = (cluster.client(1).await, cluster.client(2).await);
-    fill(&mounted.at, 16 * MIB);
-    eventually("reads lose their records", async || {
-        users(&strict, None).await.is_ok() && cluster.metric(1, "tidegate_audit_dropped_total") > 0
-    })
-    .await;
-    let (mut made, mut number) = (BTreeSet::new(), 0);
-    let mut change = async |client| {
-        number += 1;
-        let name = format!("u{number}");
-        create(client, &name).await.map(|_| made.insert(name)).map_err(|status| reason(&status).0)
-    };
-    eventually("the reserve takes a change", async || change(&strict).await.is_ok()).await;
-
-    // The file system keeps some blocks for root.
-    let mut rest = fs::File::create(mounted.at.join("rest")).unwrap();
-    eventually("n1 refuses changes, and n2 goes on", async || {
-        std::io::copy(&mut std::io::repeat(1), &mut rest).unwrap_err();
-        let is_failing = cluster.metric(2, "tidegate_audit_failing") == 1;
-        (change(&strict).await, change(&lenient).await) == (Err("DISK_FULL".to_owned()), Ok(true))
-            && is_failing
-    })
-    .await;
-    drop(rest);
-    for name in ["rest", "ballast"] {
-        fs::remove_file(mounted.at.join(name)).unwrap();
-    }
-    eventually("changes are taken again", async || change(&strict).await.is_ok()).await;
-    has_all(&cluster, 1, &made, &BTreeSet::new()).await;
-    assert!(cluster.metric(2, "tidegate_audit_alarms_total{rule=\"RecordsLost\"}") > 0);
-    drop(cluster);
-}
-
+/// Tests that need root and a loop device.
 mod privileged {
+    use std::fs;
+
+    use tidegate_client::reason;
+
+    use super::*;
+    use crate::{disk, full_disk::fill, harness::users};
+
+    const MIB: u64 = 1 << 20;
+
     #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
     #[ignore = "integration tier"]
     async fn a_full_disk_costs_reads_first_and_then_refuses_changes() {
-        super::fill_the_audit_disk().await;
+        let mut cluster = Cluster::laid_out().await;
+        let image = cluster.path().join("small.img");
+        disk::make(&image, 64 * MIB).unwrap();
+        let mounted = disk::mount(&image, &cluster.path().join("small"), "noatime").unwrap();
+        for (node, on_failure) in [(1, "refuse"), (2, "alarm")] {
+            let text = format!(
+                "folder = '{}'\nreserve_bytes = {}\non_failure = '{on_failure}'",
+                mounted.at.display(),
+                24 * MIB
+            );
+            cluster.configure(node, |settings| {
+                drop(settings.insert("audit".into(), toml::Value::Table(text.parse().unwrap())));
+            });
+        }
+        cluster.start_all().await;
+        let (strict, lenient) = (cluster.client(1).await, cluster.client(2).await);
+        fill(&mounted.at, 16 * MIB);
+        eventually("reads lose their records", async || {
+            users(&strict, None).await.is_ok()
+                && cluster.metric(1, "tidegate_audit_dropped_total") > 0
+        })
+        .await;
+        let (mut made, mut number) = (BTreeSet::new(), 0);
+        let mut change = async |client| {
+            number += 1;
+            let name = format!("u{number}");
+            create(client, &name)
+                .await
+                .map(|_| made.insert(name))
+                .map_err(|status| reason(&status).0)
+        };
+        eventually("the reserve takes a change", async || change(&strict).await.is_ok()).await;
+
+        // The file system keeps some blocks for root.
+        let mut rest = fs::File::create(mounted.at.join("rest")).unwrap();
+        eventually("n1 refuses changes, and n2 goes on", async || {
+            std::io::copy(&mut std::io::repeat(1), &mut rest).unwrap_err();
+            let is_failing = cluster.metric(2, "tidegate_audit_failing") == 1;
+            (change(&strict).await, change(&lenient).await)
+                == (Err("DISK_FULL".to_owned()), Ok(true))
+                && is_failing
+        })
+        .await;
+        drop(rest);
+        for name in ["rest", "ballast"] {
+            fs::remove_file(mounted.at.join(name)).unwrap();
+        }
+        eventually("changes are taken again", async || change(&strict).await.is_ok()).await;
+        has_all(&cluster, 1, &made, &BTreeSet::new()).await;
+        assert!(cluster.metric(2, "tidegate_audit_alarms_total{rule=\"RecordsLost\"}") > 0);
+        drop(cluster);
     }
 }

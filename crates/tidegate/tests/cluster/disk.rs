@@ -18,6 +18,13 @@ fn run(program: &str, arguments: &[&str]) -> Result<String, String> {
     }
 }
 
+fn requirements(error: &str) -> String {
+    format!(
+        "{error} (this test needs root, a free loop device and e2fsprogs; \
+         leave it out with `--skip privileged::`)"
+    )
+}
+
 fn text(path: &Path) -> &str {
     path.to_str().unwrap()
 }
@@ -41,18 +48,19 @@ impl Drop for Mounted {
 pub(crate) fn make(image: &Path, bytes: u64) -> Result<(), String> {
     let file = fs::File::create(image).map_err(|e| e.to_string())?;
     file.set_len(bytes).map_err(|e| e.to_string())?;
-    run("mkfs.ext4", &["-q", "-F", text(image)]).map(drop)
+    run("mkfs.ext4", &["-q", "-F", text(image)]).map(drop).map_err(|e| requirements(&e))
 }
 
 /// Mounts an image. The loop device writes straight to the image: what only the page cache of the mounted file system holds is not in
 /// the image, as it would not be on a disk.
 pub(crate) fn mount(image: &Path, at: &Path, options: &str) -> Result<Mounted, String> {
     fs::create_dir_all(at).map_err(|e| e.to_string())?;
-    let device = run("losetup", &["--find", "--show", "--direct-io=on", text(image)])?;
+    let device = run("losetup", &["--find", "--show", "--direct-io=on", text(image)])
+        .map_err(|e| requirements(&e))?;
     let mounted = run("mount", &["-t", "ext4", "-o", options, &device, text(at)]);
     // From here on the device lives as long as the mount.
     run("losetup", &["--detach", &device])?;
-    mounted.map(|_| Mounted { at: at.to_path_buf() })
+    mounted.map(|_| Mounted { at: at.to_path_buf() }).map_err(|e| requirements(&e))
 }
 
 /// Runs `work` while the file system stands still: writes to it wait, and what it holds is what it held at one moment.
@@ -83,8 +91,6 @@ pub(crate) fn copy(from: &Path, to: &Path) {
 
 /// Creates an ext4 image and mounts it. Fails the test on a machine that cannot do so.
 pub(crate) fn create(image: &Path, bytes: u64, at: &Path, options: &str) -> Mounted {
-    make(image, bytes).and_then(|()| mount(image, at, options)).expect(
-        "this test needs root, a free loop device and e2fsprogs; \
-         pass `--skip privileged::` to leave it out",
-    )
+    make(image, bytes).unwrap();
+    mount(image, at, options).unwrap()
 }
