@@ -14,7 +14,9 @@ use tidegate_proto::cluster::v1::{
 };
 use tonic::Code;
 
-use crate::harness::{Cluster, NODES, Profile, call, create, eventually, status, users};
+use crate::harness::{
+    Cluster, NODES, Profile, call, create, eventually, setup, status, users, users_strong,
+};
 
 const CHANGE: &str = "/tidegate.cluster.v1.ClusterService/ChangeVoters";
 const DESCRIBE: &str = "/tidegate.cluster.v1.ClusterService/DescribeCluster";
@@ -61,6 +63,7 @@ async fn write(profile: Profile, stop: Arc<AtomicBool>) -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "integration tier"]
 async fn voters_change_under_load_and_lose_nothing() {
     let mut cluster = Cluster::running().await;
     let home = cluster.client(1).await;
@@ -72,18 +75,20 @@ async fn voters_change_under_load_and_lose_nothing() {
     let joined = cluster.join(6, "eu-central-1").await;
     let stop = Arc::new(AtomicBool::new(false));
     let writer = tokio::spawn(write(cluster.profile.clone(), Arc::clone(&stop)));
-    let _changed: ChangeVotersResponse = call(&home, CHANGE, change(&[2, 3, 6])).await.unwrap();
+    setup(&home, &change(&[2, 3, 6])).await;
     settled(&cluster, 4, &[2, 3, 6]).await;
 
     // Two of the three are a quorum, and the new one counts.
     cluster.kill_nine(2);
     let third = cluster.client(3).await;
     eventually("a leader is found", async || create(&third, "without-n2").await.is_ok()).await;
-    let _changed: ChangeVotersResponse = call(&third, CHANGE, change(&[1, 3, 6])).await.unwrap();
+    setup(&third, &change(&[1, 3, 6])).await;
     settled(&cluster, 4, &[1, 3, 6]).await;
-    tokio::time::sleep(Duration::from_secs(1)).await;
-    eventually("the writer has come far", async || {
-        users(&third, None).await.is_ok_and(|all| all.contains("written20"))
+    let so_far = users_strong(&third).await.len();
+    eventually("writes continue under the new voters", async || {
+        users(&third, None)
+            .await
+            .is_ok_and(|all| all.len() > so_far + 5 && all.contains("written20"))
     })
     .await;
     stop.store(true, Ordering::Relaxed);
@@ -92,8 +97,8 @@ async fn voters_change_under_load_and_lose_nothing() {
     cluster.start(2);
     settled(&cluster, 2, &[1, 3, 6]).await;
     cluster.agree(&NODES).await;
-    let sixth = cluster.profile.connect_to(&joined).await.unwrap();
-    let on_the_new_voter = users(&sixth, None).await.unwrap();
+    let sixth = cluster.client_at(&joined).await;
+    let on_the_new_voter = users_strong(&sixth).await;
     assert!(made.len() > 20, "only {} writes", made.len());
     for node in NODES {
         let there = users(&cluster.client(node).await, None).await.unwrap();
