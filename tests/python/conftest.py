@@ -1,0 +1,67 @@
+"""Fixtures and hooks shared by all suites."""
+
+import os
+import pathlib
+
+import pytest
+
+# Must precede the first import from `support`, so that its assertions report their values.
+pytest.register_assert_rewrite("support")
+
+from support.cluster import RUNNING, dev_cluster  # noqa: E402
+from support.tools import REPOSITORY  # noqa: E402
+
+
+def pytest_configure():
+    """Keeps the developer's AWS and Tidegate settings away from every client."""
+    for name in list(os.environ):
+        if name.startswith(("AWS_", "TIDEGATE_")):
+            del os.environ[name]
+    os.environ["AWS_CONFIG_FILE"] = os.environ["AWS_SHARED_CREDENTIALS_FILE"] = os.devnull
+
+
+def fail_if_skipped_in_ci(report) -> None:
+    if report.skipped and os.environ.get("CI"):
+        reason = report.longrepr[2] if isinstance(report.longrepr, tuple) else report.longrepr
+        report.outcome = "failed"
+        report.longrepr = f"skipping is not allowed when CI is set: {reason}"
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_make_collect_report():
+    report = yield
+    fail_if_skipped_in_ci(report)
+    return report
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_runtest_makereport():
+    report = yield
+    if report.failed:
+        for running in RUNNING:
+            report.sections.append((f"end of {running.log}", running.log_tail()))
+    fail_if_skipped_in_ci(report)
+    return report
+
+
+@pytest.fixture(scope="session")
+def tidegate() -> str:
+    """The absolute path of the binary under test."""
+    target = REPOSITORY / os.environ.get("CARGO_TARGET_DIR", "target")
+    path = pathlib.Path(os.environ.get("TIDEGATE") or target / "debug/tidegate").absolute()
+    if not path.is_file():
+        pytest.fail(f"{path} does not exist: run `cargo build`, or set TIDEGATE", pytrace=False)
+    return str(path)
+
+
+@pytest.fixture(scope="session")
+def protos() -> pathlib.Path:
+    """The root of the Protocol Buffers definitions."""
+    return REPOSITORY / "proto"
+
+
+@pytest.fixture(scope="module")
+def cluster(tidegate):
+    """A development cluster with default settings, shared by the tests of one module."""
+    with dev_cluster(tidegate) as started:
+        yield started

@@ -1,0 +1,160 @@
+"""Development clusters: five nodes in three regions on loopback."""
+
+import contextlib
+import json
+import os
+import pathlib
+import subprocess
+import tempfile
+import threading
+import tomllib
+from collections.abc import Iterator
+
+import boto3
+from botocore.config import Config
+
+ACCOUNT = "000000000001"
+HOME_REGION = "eu-central-1"
+NODES = ("n1", "n2", "n3", "n4", "n5")
+LOG_FILTER = "info,openraft=off"
+
+# The clusters whose logs are attached to the report of a failed test.
+RUNNING: list["Cluster"] = []
+
+# One session loads each service model once. Creating clients from it is not thread-safe.
+_session = boto3.Session()
+_session_lock = threading.Lock()
+
+
+class Profile:
+    """The endpoints and operator credentials of a `profile.toml`."""
+
+    def __init__(self, path: str | pathlib.Path):
+        self.profile_path = pathlib.Path(path)
+        self.profile = tomllib.loads(self.profile_path.read_text())
+        self.keys = (self.profile["access_key_id"], self.profile["secret_access_key"])
+
+    def endpoint(self, node: str) -> dict:
+        return next(e for e in self.profile["endpoints"] if e["node"] == node)
+
+    def client(
+        self, service: str, node="n1", path="", keys=None, token=None, region=None, **config
+    ):
+        """Returns a boto3 client that never retries. `config` is passed to its `Config`."""
+        endpoint = self.endpoint(node)
+        keys = keys or self.keys
+        defaults = {"retries": {"total_max_attempts": 1}, "parameter_validation": False}
+        with _session_lock:
+            return _session.client(
+                service,
+                endpoint_url=endpoint["aws"] + path,
+                region_name=region or endpoint["region"],
+                verify=self.profile["ca"],
+                aws_access_key_id=keys[0],
+                aws_secret_access_key=keys[1],
+                aws_session_token=token,
+                config=Config(**defaults | config),
+            )
+
+    def client_for(self, service: str, credentials: dict, **options):
+        """Returns a client for the `AccessKey` or `Credentials` of an IAM or STS response."""
+        keys = (credentials["AccessKeyId"], credentials["SecretAccessKey"])
+        return self.client(service, keys=keys, token=credentials.get("SessionToken"), **options)
+
+
+class Cluster(Profile):
+    """A cluster in `folder`. The constructor writes its configuration and starts nothing."""
+
+    def __init__(self, program: str, folder: pathlib.Path):
+        self.program, self.folder = program, folder
+        self.data, self.log = folder / "data", folder / "log"
+        self.process: subprocess.Popen | None = None
+        self.nodes: list[subprocess.Popen] = []
+        self.tidegate("dev", "--data", self.data, "--base-port", "0", "--write-configs-only")
+        super().__init__(self.data / "profile.toml")
+
+    def start(self, settings: str = "", log: str = LOG_FILTER, args=()) -> None:
+        """Runs all nodes in one `tidegate dev` process and waits until they are ready.
+
+        `settings` is appended to every node's configuration, and `args` to the command line.
+        """
+        for config in self.data.glob("n?.toml"):
+            config.write_text(config.read_text() + settings)
+        command = [self.program, "dev", "--data", self.data, "--print-ready", "--log", log, *args]
+        with self.log.open("a") as file:
+            self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=file, text=True)
+        ready = self.process.stdout.readline()
+        assert ready == "ready\n", f"the cluster did not start:\n{self.log_tail()}"
+
+    def spawn_nodes(self) -> None:
+        """Runs each node in its own process. Does not wait until they are ready."""
+        with self.log.open("a") as file:
+            for node in NODES:
+                command = [self.program, "node", "--config", self.data / f"{node}.toml"]
+                self.nodes.append(subprocess.Popen(command, stderr=file))
+
+    def stop(self) -> None:
+        """Shuts `tidegate dev` down gracefully, and kills the processes of `spawn_nodes`."""
+        while self.nodes:
+            node = self.nodes.pop()
+            node.kill()
+            node.wait()
+        if self.process:
+            self.process.terminate()
+            try:
+                self.process.wait(90)
+            finally:
+                self.process.kill()
+                self.process.stdout.close()
+
+    def log_tail(self, lines: int = 60) -> str:
+        text = self.log.read_text(errors="replace") if self.log.exists() else ""
+        return "\n".join(text.splitlines()[-lines:])
+
+    def tidegate(self, *args, code: int = 0, env: dict | None = None):
+        """Runs the CLI as the operator, checks its exit code and returns the completed process."""
+        env = os.environ | {"TIDEGATE_PROFILE": str(self.data / "profile.toml")} | (env or {})
+        result = subprocess.run([self.program, *args], capture_output=True, text=True, env=env)
+        assert result.returncode == code, result
+        return result
+
+    def create_account(self, name: str) -> tuple[str, tuple[str, str]]:
+        """Creates an account. Returns its ID and root access key once every node knows them."""
+        args = ["account", "create", name, f"{name}@example.com", "--wait=all", "--output", "json"]
+        created = json.JSONDecoder().raw_decode(self.tidegate(*args).stdout)[0]
+        key = created["root_access_key"]
+        keys = (key["access_key"]["access_key_id"], key["secret_access_key"])
+        return created["account"]["id"], keys
+
+    def environment(self, keys: tuple[str, str] | None = None, **more) -> dict:
+        """Returns the environment variables that point an unmodified AWS client at n1."""
+        keys = keys or self.keys
+        return {
+            "PATH": os.environ["PATH"],
+            "HOME": str(self.folder),
+            "AWS_ENDPOINT_URL": self.endpoint("n1")["aws"],
+            "AWS_CA_BUNDLE": self.profile["ca"],
+            "AWS_DEFAULT_REGION": HOME_REGION,
+            "AWS_ACCESS_KEY_ID": keys[0],
+            "AWS_SECRET_ACCESS_KEY": keys[1],
+            "AWS_EC2_METADATA_DISABLED": "true",
+        } | more
+
+
+@contextlib.contextmanager
+def dev_cluster(program: str, *, start=True, cls=Cluster, **options) -> Iterator[Cluster]:
+    """Yields a cluster in a temporary folder. `options` are those of `Cluster.start`."""
+    with tempfile.TemporaryDirectory(prefix="tidegate-") as folder:
+        cluster = cls(program, pathlib.Path(folder))
+        RUNNING.append(cluster)
+        try:
+            if start:
+                cluster.start(**options)
+            yield cluster
+        except Exception:
+            # The folder is gone by the time pytest builds its report.
+            print(f"end of the cluster's log:\n{cluster.log_tail()}")
+            raise
+        finally:
+            RUNNING.remove(cluster)
+            cluster.stop()
