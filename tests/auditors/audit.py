@@ -11,16 +11,14 @@ import os
 import pathlib
 import subprocess
 import sys
-import tempfile
 import time
 
-from aws_clients import Cluster, allow, one_time_code
+from support.aws import allow, one_time_code
+from support.cluster import Profile, dev_cluster
+from support.wait import wait_until
 
 AWS = "arn:aws:iam::aws:policy/"
 PASSWORD = "correct horse 9 Battery!"
-
-# A node records a use within a minute.
-RECORDED_SECONDS_MAX = 90
 
 CLEAN = {"prowler": set(), "scout": set()}
 # These checks find the faults of `plant`.
@@ -91,13 +89,6 @@ def tidegate(profile: pathlib.Path, *words, stdin: bytes = b"") -> None:
     assert done.returncode == 0, done
 
 
-def wait_until(is_recorded) -> None:
-    deadline = time.monotonic() + RECORDED_SECONDS_MAX
-    while not is_recorded():
-        assert time.monotonic() < deadline, "no node recorded the use"
-        time.sleep(1)
-
-
 def enable_token(iam, profile: pathlib.Path, user: str, serial: str) -> None:
     seed = base64.b32encode(os.urandom(20))
     tidegate(profile, "hardware-token", "import", serial, "-", "--wait=all", stdin=seed)
@@ -117,7 +108,7 @@ def use_bedrock(iam, profile: pathlib.Path, role: str) -> None:
         used = (row for row in report["ServicesLastAccessed"] if "LastAuthenticated" in row)
         return any(row["ServiceNamespace"] == "bedrock" for row in used)
 
-    wait_until(is_recorded)
+    wait_until(is_recorded, "the use of Bedrock is recorded")
 
 
 def root_key(iam) -> dict:
@@ -175,10 +166,13 @@ def plant(iam, _profile: pathlib.Path) -> None:
     everything = iam.create_policy(PolicyName="all", PolicyDocument=allow("*"))["Policy"]["Arn"]
     iam.attach_role_policy(RoleName="open", PolicyArn=everything)
     key = root_key(iam)
-    wait_until(lambda: "LastUsedDate" in iam.get_access_key_last_used(**key)["AccessKeyLastUsed"])
+    wait_until(
+        lambda: "LastUsedDate" in iam.get_access_key_last_used(**key)["AccessKeyLastUsed"],
+        "the use of the root key is recorded",
+    )
 
 
-def environment(cluster: Cluster, key: dict, home: pathlib.Path) -> dict:
+def environment(cluster: Profile, key: dict, home: pathlib.Path) -> dict:
     """A proxy that does not exist keeps the tools from calling anything but the cluster."""
     return {
         "PATH": os.environ["PATH"],
@@ -228,7 +222,7 @@ def audit(folder: pathlib.Path, name: str, prepare, expected: dict) -> bool:
     profile = home / "profile.toml"
     create = ["account", "create", name, f"{name}@example.com", "--save-profile", profile]
     tidegate(folder / "data/profile.toml", *create, "--wait=all")
-    cluster = Cluster(profile)
+    cluster = Profile(profile)
     iam = cluster.client("iam", path="/read-your-writes")
     env = environment(cluster, add_auditor(iam), home)
     prepare(iam, profile)
@@ -243,17 +237,10 @@ def audit(folder: pathlib.Path, name: str, prepare, expected: dict) -> bool:
 
 
 def main() -> None:
-    with tempfile.TemporaryDirectory() as name:
-        folder = pathlib.Path(name)
-        words = [sys.argv[1], "dev", "--data", folder / "data", "--base-port", "0", "--print-ready"]
-        cluster = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL)
-        try:
-            assert cluster.stdout.readline() == b"ready\n", "the cluster did not start"
-            held = [audit(folder, "clean", harden, CLEAN), audit(folder, "faulty", plant, PLANTED)]
-        finally:
-            cluster.terminate()
-            cluster.wait(60)
-    sys.exit(0 if all(held) else 1)
+    with dev_cluster(os.path.abspath(sys.argv[1])) as cluster:
+        clean = audit(cluster.folder, "clean", harden, CLEAN)
+        faulty = audit(cluster.folder, "faulty", plant, PLANTED)
+    sys.exit(0 if clean and faulty else 1)
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """An afternoon of real calls with planted acts, read by the tools of auditors as they are.
 
-Usage: trail.py PROGRAM TOOLS SIGMA_RULES; `run trail` installs the tools. The files go to a folder and
-to SeaweedFS, which verifies signatures. Each planted act must be found by its rule, and nothing else.
+Usage: trail.py PROGRAM TOOLS SIGMA_RULES; `run trail` installs the tools. The files go to a folder
+and to SeaweedFS, which verifies signatures. Each rule must find its planted acts, and nothing else.
 """
 
 import collections
@@ -15,13 +15,17 @@ import sys
 import types
 
 import boto3
-from audit import PASSWORD, environment, prowler
-from audit_stage import FAST, HOME, Stage, aws, delivered, free_port, sink, staged, until, validates
-from aws_clients import READS, Cluster
 from botocore.exceptions import BotoCoreError, ClientError
 from sigma.backends.sqlite import sqliteBackend
 from sigma.collection import SigmaCollection
-from sign_in_stage import Browser
+from support.audit import FAST_DELIVERY, check_validate_logs, delivered_records, sink_settings
+from support.aws import READ_POLICY_JSON, aws_cli
+from support.cluster import HOME_REGION, Cluster, Profile, dev_cluster
+from support.sign_in import Browser
+from support.tools import free_port
+from support.wait import wait_until
+
+from audit import PASSWORD, environment, prowler
 
 TOOLS = pathlib.Path(sys.argv[2]).absolute()
 PASSING = {
@@ -45,82 +49,159 @@ def sigma(records: list[dict]) -> dict[str, set]:
             value = value.get(name) if isinstance(value, dict) else None
         return str(value) if isinstance(value, (dict, list)) else value
 
-    rules = {file.stem: Backend().convert(SigmaCollection.from_yaml(file.read_text())) for file in pathlib.Path(sys.argv[3]).glob("*.yml")}
+    rules = {
+        file.stem: Backend().convert(SigmaCollection.from_yaml(file.read_text()))
+        for file in pathlib.Path(sys.argv[3]).glob("*.yml")
+    }
     table = sqlite3.connect(":memory:")
     table.row_factory = sqlite3.Row
-    table.create_function("regexp", 2, lambda pattern, value: value is not None and bool(re.search(pattern, str(value))))
+    table.create_function(
+        "regexp",
+        2,
+        lambda pattern, value: value is not None and bool(re.search(pattern, str(value))),
+    )
     table.execute(f"CREATE TABLE logs ({','.join(f'`{name}` COLLATE NOCASE' for name in fields)})")
-    table.executemany(f"INSERT INTO logs VALUES ({','.join('?' * len(fields))})", [[member(r, name) for name in fields] for r in records])
-    return {rule: {row["eventID"] for query in queries for row in table.execute(query)} for rule, queries in rules.items()}
+    table.executemany(
+        f"INSERT INTO logs VALUES ({','.join('?' * len(fields))})",
+        [[member(r, name) for name in fields] for r in records],
+    )
+    return {
+        rule: {row["eventID"] for query in queries for row in table.execute(query)}
+        for rule, queries in rules.items()
+    }
 
 
 class Afternoon:
     """An account's people at work, and an intruder among them."""
 
-    def __init__(self, cluster: Cluster):
+    def __init__(self, cluster: Profile):
         self.cluster, self.planted, self.all = cluster, collections.defaultdict(set), set()
         root = self.client("iam", None)
-        self.account = self.do(root.create_user, "root_account_usage", UserName="ada")["User"]["Arn"].split(":")[4]
-        self.do(root.attach_user_policy, "root_account_usage", UserName="ada", PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess")
-        self.ada = self.do(root.create_access_key, "root_account_usage", "iam_backdoor_users_keys", UserName="ada")["AccessKey"]
+        self.account = self.do(root.create_user, "root_account_usage", UserName="ada")["User"][
+            "Arn"
+        ].split(":")[4]
+        self.do(
+            root.attach_user_policy,
+            "root_account_usage",
+            UserName="ada",
+            PolicyArn="arn:aws:iam::aws:policy/AdministratorAccess",
+        )
+        self.ada = self.do(
+            root.create_access_key, "root_account_usage", "iam_backdoor_users_keys", UserName="ada"
+        )["AccessKey"]
         self.work()
         self.intrude()
         self.sign_in()
 
     def client(self, service: str, key: dict | None, **config):
         keys = key and (key["AccessKeyId"], key["SecretAccessKey"])
-        return self.cluster.client(service, path="/read-your-writes", keys=keys, token=key and key.get("SessionToken"), **config)
+        return self.cluster.client(
+            service,
+            path="/read-your-writes",
+            keys=keys,
+            token=key and key.get("SessionToken"),
+            **config,
+        )
 
     def do(self, call, *rules: str, **parameters) -> dict:
         """Makes a call that exactly these rules must find."""
         try:
-            answer = call(**parameters)
+            response = call(**parameters)
         except ClientError as error:
-            answer = error.response
+            response = error.response
         for events in (self.all, *(self.planted[f"aws_{rule}"] for rule in rules)):
-            events.add(answer["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-event-id"])
-        return answer
+            events.add(response["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-event-id"])
+        return response
 
     def work(self) -> None:
         iam, do = self.client("iam", self.ada), self.do
         do(iam.create_group, GroupName="staff")
-        # Nobody makes a key for herself: some versions of the rule on backdoor keys find that too, at AWS as here.
+        # No user creates their own key: some versions of the backdoor rule flag that too.
         for name in (f"clerk{number}" for number in range(20)):
             do(iam.get_user, UserName=name)
             do(iam.create_user, UserName=name)
             do(iam.add_user_to_group, UserName=name, GroupName="staff")
-            do(iam.put_user_policy, UserName=name, PolicyName="reads", PolicyDocument=READS)
+            do(
+                iam.put_user_policy,
+                UserName=name,
+                PolicyName="reads",
+                PolicyDocument=READ_POLICY_JSON,
+            )
             do(iam.create_login_profile, UserName=name, Password=PASSWORD)
             do(iam.list_users)
-        trust = {"Statement": {"Effect": "Allow", "Action": "sts:AssumeRole", "Principal": {"AWS": self.account}}}
-        self.role = do(iam.create_role, RoleName="reader", AssumeRolePolicyDocument=json.dumps(trust))["Role"]["Arn"]
-        do(iam.attach_role_policy, RoleName="reader", PolicyArn="arn:aws:iam::aws:policy/IAMReadOnlyAccess")
+        trust = {
+            "Statement": {
+                "Effect": "Allow",
+                "Action": "sts:AssumeRole",
+                "Principal": {"AWS": self.account},
+            }
+        }
+        self.role = do(
+            iam.create_role, RoleName="reader", AssumeRolePolicyDocument=json.dumps(trust)
+        )["Role"]["Arn"]
+        do(
+            iam.attach_role_policy,
+            RoleName="reader",
+            PolicyArn="arn:aws:iam::aws:policy/IAMReadOnlyAccess",
+        )
         do(self.client("cloudtrail", self.ada).describe_trails)
 
     def intrude(self) -> None:
-        iam, sts, trail = (self.client(service, self.ada) for service in ("iam", "sts", "cloudtrail"))
+        iam, sts, trail = (
+            self.client(service, self.ada) for service in ("iam", "sts", "cloudtrail")
+        )
         do, browser = self.do, self.client("iam", self.ada, user_agent="S3 Browser 10.9.9")
-        do(self.client("sts", self.ada, user_agent="TruffleHog 3").get_caller_identity, "sts_getcalleridentity_trufflehog")
+        do(
+            self.client("sts", self.ada, user_agent="TruffleHog 3").get_caller_identity,
+            "sts_getcalleridentity_trufflehog",
+        )
         for call in (trail.stop_logging, trail.update_trail, trail.delete_trail):
             do(call, "cloudtrail_disable_logging", Name="bucket")
         do(iam.create_access_key, "iam_backdoor_users_keys", UserName="clerk3")
-        do(iam.update_login_profile, "update_login_profile", UserName="clerk4", Password=PASSWORD + "!")
-        do(iam.update_saml_provider, "susp_saml_activity", SAMLProviderArn=f"arn:aws:iam::{self.account}:saml-provider/idp")
+        do(
+            iam.update_login_profile,
+            "update_login_profile",
+            UserName="clerk4",
+            Password=PASSWORD + "!",
+        )
+        do(
+            iam.update_saml_provider,
+            "susp_saml_activity",
+            SAMLProviderArn=f"arn:aws:iam::{self.account}:saml-provider/idp",
+        )
         do(browser.create_user, "iam_s3browser_user_or_accesskey_creation", UserName="backup")
-        do(browser.create_login_profile, "iam_s3browser_loginprofile_creation", UserName="backup", Password=PASSWORD)
+        do(
+            browser.create_login_profile,
+            "iam_s3browser_loginprofile_creation",
+            UserName="backup",
+            Password=PASSWORD,
+        )
         do(sts.get_session_token, "sts_getsessiontoken_misuse")
-        reader = self.client("iam", do(sts.assume_role, RoleArn=self.role, RoleSessionName="look")["Credentials"])
+        reader = self.client(
+            "iam", do(sts.assume_role, RoleArn=self.role, RoleSessionName="look")["Credentials"]
+        )
         do(reader.get_user, "sts_assumerole_misuse", UserName="ada")
         do(reader.get_group, "sts_assumerole_misuse", GroupName="staff")
 
     def sign_in(self) -> None:
         """A wrong password, and a right one without a second factor."""
         trail, seen = self.client("cloudtrail", self.ada), set()
-        console = types.SimpleNamespace(url=lambda node: self.cluster.endpoint(node)["console"])
+        console = types.SimpleNamespace(
+            console_url=lambda node: self.cluster.endpoint(node)["console"]
+        )
         wanted = [{"AttributeKey": "EventName", "AttributeValue": "ConsoleLogin"}]
-        for password, rule in (("wrong", "failed_authentication"), (PASSWORD, "success_without_mfa")):
+        for password, rule in (
+            ("wrong", "failed_authentication"),
+            (PASSWORD, "success_without_mfa"),
+        ):
             Browser(console).sign_in("clerk5", password, account=self.account)
-            new = until("its record", lambda: {e["EventId"] for e in trail.lookup_events(LookupAttributes=wanted)["Events"]} - seen)
+            new = wait_until(
+                lambda: (
+                    {e["EventId"] for e in trail.lookup_events(LookupAttributes=wanted)["Events"]}
+                    - seen
+                ),
+                "its record",
+            )
             for events in (seen, self.all, self.planted[f"aws_cloudtrail_console_login_{rule}"]):
                 events |= new
 
@@ -130,45 +211,105 @@ def seaweed(folder: pathlib.Path, key: dict):
     """An S3 store on loopback that takes one key. Gives a client with a bucket `audit`."""
     credentials = [{"accessKey": key["AccessKeyId"], "secretKey": key["SecretAccessKey"]}]
     (folder / "weed").mkdir()
-    (folder / "s3.json").write_text(json.dumps({"identities": [{"name": "ada", "credentials": credentials, "actions": ["Admin"]}]}))
-    ports = {f"{part}.port{kind}": free_port() for part in ("master", "volume", "filer", "s3") for kind in ("", ".grpc")}
-    words = "server -dir=weed -ip=127.0.0.1 -ip.bind=127.0.0.1 -master.telemetry=false -filer -s3 -s3.config=s3.json -s3.port.iceberg=0"
-    words += " -s3.port.lance=0 -master.volumeSizeLimitMB=64 -volume.max=100 -volume.minFreeSpace=0 -volume.preStopSeconds=0"
-    words = [TOOLS / "trail/bin/weed", *words.split(), *(f"-{name}={port}" for name, port in ports.items())]
-    keys = {"aws_access_key_id": key["AccessKeyId"], "aws_secret_access_key": key["SecretAccessKey"]}
-    s3 = boto3.client("s3", "us-east-1", endpoint_url=f"http://127.0.0.1:{ports['s3.port']}", **keys)
+    (folder / "s3.json").write_text(
+        json.dumps(
+            {"identities": [{"name": "ada", "credentials": credentials, "actions": ["Admin"]}]}
+        )
+    )
+    ports = {
+        f"{part}.port{kind}": free_port()
+        for part in ("master", "volume", "filer", "s3")
+        for kind in ("", ".grpc")
+    }
+    args = "server -dir=weed -ip=127.0.0.1 -ip.bind=127.0.0.1"
+    args += " -master.telemetry=false -filer -s3 -s3.config=s3.json -s3.port.iceberg=0"
+    args += " -s3.port.lance=0 -master.volumeSizeLimitMB=64 -volume.max=100"
+    args += " -volume.minFreeSpace=0 -volume.preStopSeconds=0"
+    args = [
+        TOOLS / "trail/bin/weed",
+        *args.split(),
+        *(f"-{name}={port}" for name, port in ports.items()),
+    ]
+    keys = {
+        "aws_access_key_id": key["AccessKeyId"],
+        "aws_secret_access_key": key["SecretAccessKey"],
+    }
+    s3 = boto3.client(
+        "s3", "us-east-1", endpoint_url=f"http://127.0.0.1:{ports['s3.port']}", **keys
+    )
 
     def made():
         with contextlib.suppress(BotoCoreError, ClientError):
             return s3.create_bucket(Bucket="audit")
 
-    with subprocess.Popen(words, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as server:
+    with subprocess.Popen(
+        args, cwd=folder, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
+    ) as server:
         try:
-            until("the bucket", made)
+            wait_until(made, "the bucket")
             yield s3
         finally:
             server.terminate()
 
 
-def read(stage: Stage, afternoon: Afternoon, s3) -> None:
-    files = stage.folder / "files"
-    until("all records", lambda: afternoon.all <= {record["eventID"] for record in delivered(files)})
-    records = [record for record in delivered(files) if record["recipientAccountId"] == afternoon.account]
+def read(cluster: Cluster, afternoon: Afternoon, s3) -> None:
+    files = cluster.folder / "files"
+    wait_until(
+        lambda: afternoon.all <= {record["eventID"] for record in delivered_records(files)},
+        "all records",
+    )
+    records = [
+        record
+        for record in delivered_records(files)
+        if record["recipientAccountId"] == afternoon.account
+    ]
     found = sigma(records)
-    assert {rule: events for rule, events in found.items() if events} == afternoon.planted, (found, afternoon.planted)
+    assert {rule: events for rule, events in found.items() if events} == afternoon.planted, (
+        found,
+        afternoon.planted,
+    )
     acts = set().union(*afternoon.planted.values())
-    print(f"Sigma: {len(afternoon.planted)} of {len(found)} rules find the {len(acts)} planted acts among {len(records)} records, and nothing else")
+    print(
+        f"Sigma: {len(afternoon.planted)} of {len(found)} rules find the {len(acts)} planted acts"
+    )
+    print(f"  among {len(records)} records, and nothing else")
 
-    scraper = lambda *words, text=None: subprocess.run([TOOLS / "trailscraper/bin/trailscraper", *words], input=text, capture_output=True, check=True).stdout
-    policy = json.loads(scraper("generate", text=scraper("select", "--log-dir", files, "--filter-assumed-role-arn", afternoon.role)))
-    used = {(action, arn.split(":")[5]) for s in policy["Statement"] for action in s["Action"] for arn in s["Resource"]}
+    def scraper(*args, text=None):
+        return subprocess.run(
+            [TOOLS / "trailscraper/bin/trailscraper", *args],
+            input=text,
+            capture_output=True,
+            check=True,
+        ).stdout
+
+    policy = json.loads(
+        scraper(
+            "generate",
+            text=scraper("select", "--log-dir", files, "--filter-assumed-role-arn", afternoon.role),
+        )
+    )
+    used = {
+        (action, arn.split(":")[5])
+        for s in policy["Statement"]
+        for action in s["Action"]
+        for arn in s["Resource"]
+    }
     assert used == {("iam:GetUser", "user/ada"), ("iam:GetGroup", "group/staff")}, policy
-    assert afternoon.all <= {record["eventID"] for record in json.loads(scraper("select", "--log-dir", files))["Records"]}
+    assert afternoon.all <= {
+        record["eventID"] for record in json.loads(scraper("select", "--log-dir", files))["Records"]
+    }
     print("trailscraper: it reads all records, and the role's policy is what the role did")
 
-    env = environment(stage.cluster, afternoon.ada, stage.folder) | {"AWS_ENDPOINT_URL_S3": s3.meta.endpoint_url}
-    assert afternoon.all <= {event["EventId"] for event in json.loads(aws(env, "cloudtrail", "lookup-events"))["Events"]}
-    validates(env, s3, "audit", f"arn:aws:cloudtrail:{HOME}:{afternoon.account}:trail/bucket")
+    env = environment(cluster, afternoon.ada, cluster.folder) | {
+        "AWS_ENDPOINT_URL_S3": s3.meta.endpoint_url
+    }
+    assert afternoon.all <= {
+        event["EventId"]
+        for event in json.loads(aws_cli(env, "cloudtrail", "lookup-events"))["Events"]
+    }
+    check_validate_logs(
+        env, s3, "audit", f"arn:aws:cloudtrail:{HOME_REGION}:{afternoon.account}:trail/bucket"
+    )
     print("AWS CLI: it lists all events, says valid, and names a changed and a missing file")
 
     judged, failed = prowler(env, "cloudtrail")
@@ -177,16 +318,26 @@ def read(stage: Stage, afternoon: Afternoon, s3) -> None:
 
 
 def main() -> None:
-    with staged(sys.argv[1]) as stage:
-        stage.start(FAST + sink("files", "folder", stage.folder / "files"))
-        profile, secret = stage.folder / "shop.toml", stage.folder / "secret"
-        stage.tidegate("account", "create", "shop", "shop@example.com", "--save-profile", profile, "--wait")
-        afternoon = Afternoon(Cluster(profile))
-        stage.stop()
+    with dev_cluster(str(pathlib.Path(sys.argv[1]).absolute()), start=False) as cluster:
+        cluster.start(FAST_DELIVERY + sink_settings("files", "folder", cluster.folder / "files"))
+        profile, secret = cluster.folder / "shop.toml", cluster.folder / "secret"
+        cluster.tidegate(
+            "account", "create", "shop", "shop@example.com", "--save-profile", profile, "--wait"
+        )
+        afternoon = Afternoon(Profile(profile))
+        cluster.stop()
         secret.write_text(afternoon.ada["SecretAccessKey"])
-        with seaweed(stage.folder, afternoon.ada) as s3:
-            stage.start(sink("bucket", "s3", f"{s3.meta.endpoint_url}/audit", access_key_id=afternoon.ada["AccessKeyId"], secret_file=secret))
-            read(stage, afternoon, s3)
+        with seaweed(cluster.folder, afternoon.ada) as s3:
+            cluster.start(
+                sink_settings(
+                    "bucket",
+                    "s3",
+                    f"{s3.meta.endpoint_url}/audit",
+                    access_key_id=afternoon.ada["AccessKeyId"],
+                    secret_file=secret,
+                )
+            )
+            read(cluster, afternoon, s3)
 
 
 if __name__ == "__main__":

@@ -1,4 +1,4 @@
-// A SAML provider for tests, made of Auth0's middleware. It says that everybody is alice.
+// A SAML provider for tests, built on Auth0's middleware. It authenticates everyone as alice.
 // Usage: node saml_provider.js PORT ACS_URL ROLE,PROVIDER... in a folder with idp.pem and idp.key.
 const fs = require("fs");
 const express = require("express");
@@ -31,5 +31,5 @@ const options = () => ({
 express()
   .get("/idp", (...call) => samlp.auth(options())(...call))
   .get("/metadata", samlp.metadata(options()))
-  .get("/favicon.ico", (_, answer) => answer.sendStatus(204))
+  .get("/favicon.ico", (_, response) => response.sendStatus(204))
   .listen(port, "127.0.0.1");

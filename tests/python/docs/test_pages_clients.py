@@ -1,0 +1,10 @@
+"""The code blocks of the pages in the group "clients". See support/recipes.py."""
+
+import pytest
+
+from support.recipes import pages_in_group, run_page
+
+
+@pytest.mark.parametrize("page", pages_in_group("clients"))
+def test_page(page, tidegate):
+    run_page(page, tidegate)

@@ -1,0 +1,133 @@
+"""Authorization codes and refresh tokens of `aws login`."""
+
+import copy
+
+from support.aws import assert_error
+from support.cluster import ACCOUNT, NODES
+from support.login_client import LoginClient, session_client
+from support.sign_in import (
+    NEW_PASSWORD,
+    SESSION_COOKIE,
+    Browser,
+    concurrently,
+    policy,
+    totp,
+    user_with_mfa,
+)
+
+
+def test_authorization_code_is_single_use_and_expires(cluster):
+    browser = Browser(cluster).signed_in(cluster.create_user("pia"))
+    assert not LoginClient(browser).consent().code
+    cluster.allow("pia", {"Action": ["signin:*", "iam:GetUser"], "Resource": "*"})
+    cli, late = LoginClient(browser).consent(), LoginClient(browser).consent()
+    assert cli.redeem("x" * 64) == "AUTHCODE_EXPIRED" and cli.redeem() == "ok"
+    assert "PasswordLastUsed" in cli.client("iam").get_user()["User"]
+    assert cli.redeem() == "AUTHCODE_EXPIRED"
+    assert_error("InvalidClientTokenId", 403, cli.client("iam").get_user)
+    cluster.advance_clock(301)
+    assert late.redeem() == "AUTHCODE_EXPIRED"
+
+
+def test_refresh_token_reuse_revokes_the_session_and_its_role_sessions(cluster):
+    owner = LoginClient(
+        Browser(cluster).signed_in(cluster.create_user("quin", "signin:*", "sts:AssumeRole"))
+    ).login()
+    trust = policy({"Action": "sts:AssumeRole", "Principal": {"AWS": ACCOUNT}})
+    role = cluster.iam.create_role(RoleName="loot", AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+    keyless = LoginClient(owner.browser)
+    keyless.tokens = owner.tokens
+    assert keyless.refresh() == "TOKEN_EXPIRED"
+    copies = [copy.copy(owner) for _ in NODES]
+    assert set(concurrently(5, lambda n: copies[n].refresh(NODES[n]))) == {"ok"}
+    attacker = copies[0]
+    assert all(other.tokens == attacker.tokens != owner.tokens for other in copies)
+    loot = session_client(
+        cluster, attacker.client("sts").assume_role(RoleArn=role, RoleSessionName="attacker")
+    )
+    loot.get_caller_identity()
+    cluster.advance_clock(31)
+    assert owner.refresh() == attacker.refresh() == "TOKEN_EXPIRED"
+    assert_error("InvalidClientTokenId", 403, loot.get_caller_identity)
+    cluster.wait_for_record("Alarm", "TokenReused", "quin")
+
+
+def test_old_session_cannot_create_or_reactivate_credentials(cluster):
+    iam = (
+        LoginClient(Browser(cluster).signed_in(cluster.create_user("yara", "signin:*", "iam:*")))
+        .login()
+        .client("iam")
+    )
+
+    def create():
+        return iam.create_service_specific_credential(
+            UserName="yara", ServiceName="codecommit.amazonaws.com"
+        )
+
+    create()
+    key = cluster.iam.create_access_key(UserName="yara")["AccessKey"]["AccessKeyId"]
+    cluster.advance_clock(301)
+    assert_error("AccessDenied", 403, create)
+    iam.update_access_key(AccessKeyId=key, Status="Inactive")
+    assert_error(
+        "AccessDenied", 403, lambda: iam.update_access_key(AccessKeyId=key, Status="Active")
+    )
+
+
+def test_attacker_cannot_evict_a_ticket_or_outlast_a_revocation(cluster):
+    own, seed = user_with_mfa(cluster, "uma")
+    ticket, cli = own.sign_in("uma").hidden, LoginClient(own).login()
+    for _ in range(4):
+        concurrently(9, lambda _: Browser(cluster).sign_in("uma"))
+    other = own.at("n1")
+    del other.cookies[SESSION_COOKIE]
+    assert other.send("/signin/code", ticket | {"code": totp(seed, cluster.now())}).status == 303, (
+        "the ticket was evicted"
+    )
+    cluster.advance_clock(300)
+    assert "Sign in again" in assert_error("AccessDenied", 403, cli.client("iam").create_access_key)
+    assert "Sign in again" in assert_error(
+        "AccessDenied",
+        403,
+        cli.client("iam").update_login_profile,
+        UserName="UMA",
+        Password=NEW_PASSWORD,
+    )
+    cluster.tidegate(
+        "sign-in", "revoke", "uma", "--session", own.send(cli.path()).hidden["session"]
+    )
+    assert cli.refresh() == "TOKEN_EXPIRED" and other.is_signed_in()
+
+
+def test_refresh_reevaluates_policies_and_preserves_the_mfa_age(cluster):
+    browser, seed = user_with_mfa(cluster, "rex")
+    plain = LoginClient(browser).login()
+    cli = LoginClient(browser.signed_in("rex", code=totp(seed, cluster.now()))).login()
+    recent_mfa = {
+        "Bool": {"aws:MultiFactorAuthPresent": "true"},
+        "NumericLessThan": {"aws:MultiFactorAuthAge": "600"},
+    }
+    cluster.allow("rex", {"Action": "iam:GetUser", "Resource": "*", "Condition": recent_mfa})
+    cli.client("iam").get_user()
+    assert_error("AccessDenied", 403, plain.client("iam").get_user)
+    assert cli.refresh() == "INSUFFICIENT_PERMISSIONS"
+    cluster.allow(
+        "rex",
+        {"Action": "iam:GetUser", "Resource": "*", "Condition": recent_mfa},
+        {"Action": ["signin:*", "iam:Deact*"], "Resource": "*"},
+    )
+    cluster.advance_clock(11 * 3600)
+    assert cli.refresh() == "ok"
+    assert_error("AccessDenied", 403, cli.client("iam").get_user)
+    assert "Sign in again" in assert_error(
+        "AccessDenied",
+        403,
+        cli.client("iam").deactivate_mfa_device,
+        UserName="rex",
+        SerialNumber=f"arn:aws:iam::{ACCOUNT}:mfa/rex",
+    )
+    cluster.advance_clock(3600)
+    assert cli.refresh() == "TOKEN_EXPIRED"
+    cli = LoginClient(browser.signed_in("rex", code=totp(seed, cluster.now()))).login()
+    cluster.iam.update_login_profile(UserName="rex", Password=NEW_PASSWORD)
+    assert cli.refresh() == "USER_CREDENTIALS_CHANGED"

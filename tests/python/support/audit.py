@@ -1,0 +1,60 @@
+"""Audit sinks, and checks of the files that they deliver."""
+
+import gzip
+import json
+import pathlib
+import time
+
+from support.aws import aws_cli
+from support.wait import wait_until
+
+# Node settings. More keys of the `[audit]` table may be appended.
+FAST_DELIVERY = """
+[audit]
+files_every_ms = 2000
+digests_every_ms = 6000
+"""
+
+
+def sink_settings(name: str, kind: str, address, node: int = 1, **more) -> str:
+    """Returns the node settings that define an operator's sink."""
+    settings = {"name": name, "kind": kind, "address": address, "node": node} | more
+    lines = (f"{key} = {json.dumps(value, default=str)}\n" for key, value in settings.items())
+    return "[[audit.sinks]]\n" + "".join(lines)
+
+
+def delivered_records(folder: pathlib.Path) -> list[dict]:
+    """Returns the records in the log files of a folder sink."""
+    return [
+        record
+        for file in sorted(folder.glob("AWSLogs/*/CloudTrail/**/*.json.gz"))
+        for record in json.loads(gzip.decompress(file.read_bytes()))["Records"]
+    ]
+
+
+def check_validate_logs(env: dict, s3, bucket: str, trail: str) -> None:
+    """Checks that `aws cloudtrail validate-logs` accepts a bucket, and detects tampering."""
+    account = trail.split(":")[4]
+
+    def first_log_file() -> str | None:
+        keys = [found["Key"] for found in s3.list_objects_v2(Bucket=bucket).get("Contents", [])]
+        digests = [key for key in keys if f"{account}/CloudTrail-Digest/" in key]
+        if len(digests) < 3:
+            return None
+        first = gzip.decompress(s3.get_object(Bucket=bucket, Key=digests[0])["Body"].read())
+        return json.loads(first)["logFiles"][0]["s3Object"]
+
+    key = wait_until(first_log_file, "three digests")
+    start = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() - 3600))
+    args = ["cloudtrail", "validate-logs", "--trail-arn", trail, "--start-time", start]
+    output = aws_cli(env, *args)
+    assert "digest files valid" in output and "log files valid" in output
+    assert "INVALID" not in output
+    original = s3.get_object(Bucket=bucket, Key=key)["Body"].read()
+    try:
+        s3.put_object(Bucket=bucket, Key=key, Body=gzip.compress(b'{"Records":[]}'))
+        assert f"{key}\tINVALID: hash value doesn't match" in aws_cli(env, *args, code=1)
+        s3.delete_object(Bucket=bucket, Key=key)
+        assert f"{key}\tINVALID: not found" in aws_cli(env, *args, code=1)
+    finally:
+        s3.put_object(Bucket=bucket, Key=key, Body=original)
