@@ -76,10 +76,8 @@ class ProductionCluster:
             for n in REGIONS
         }
         self.host = self.listen[4]["console"].replace("127.0.0.1", "localhost")
-        secret, new = (
-            secrets.token_hex(20),
-            "req -x509 -nodes -days 365 -newkey ec -pkeyopt ec_paramgen_curve:P-256",
-        )
+        secret = secrets.token_hex(20)
+        new = "req -x509 -nodes -days 365 -newkey ec -pkeyopt ec_paramgen_curve:P-256"
         for name, text in {
             "cluster.key": secrets.token_hex(32),
             "sealing.key": secrets.token_hex(32),

@@ -191,10 +191,8 @@ def test_aws_login_and_tidegate_login(cluster, window, spawn, env):
             ],
             env,
         )
-    tokens, own = (
-        cluster.data / "login.tokens",
-        {"env": {"TIDEGATE_PROFILE": str(cluster.data / "login.toml")}},
-    )
+    tokens = cluster.data / "login.tokens"
+    own = {"env": {"TIDEGATE_PROFILE": str(cluster.data / "login.toml")}}
     tokens.write_text(json.dumps(json.loads(tokens.read_text()) | {"expires": 0}))
     assert len(cluster.tidegate_json("sign-in", "sessions", **own)["sessions"]) == 4
     window.page.goto(cluster.console_url("n1"))

@@ -118,10 +118,8 @@ def test_password_change_revokes_the_extra_attempts_of_known_browsers(cluster):
         own.send("/me/password", {"old": PASSWORD, "new": NEW_PASSWORD, "again": NEW_PASSWORD})
 
     for name, change in (("xena", recreate_login_profile), ("xia", change_own_password)):
-        own, attacker = (
-            Browser(cluster).signed_in(cluster.create_user(name, "iam:ChangePassword")),
-            Browser(cluster).signed_in(name),
-        )
+        own = Browser(cluster).signed_in(cluster.create_user(name, "iam:ChangePassword"))
+        attacker = Browser(cluster).signed_in(name)
         change(own, name)
         fail_sign_ins(attacker, name, 7)
         assert cluster.failed_attempts(name) == 5

@@ -8,12 +8,7 @@ from cryptography.hazmat.primitives.asymmetric import ed25519
 from support.aws import assert_error
 from support.cluster import ACCOUNT, Profile
 from support.login_client import session_client
-from support.sign_in import (
-    NEW_PASSWORD,
-    PASSWORD,
-    Browser,
-    policy,
-)
+from support.sign_in import NEW_PASSWORD, PASSWORD, Browser, policy
 from support.wait import wait_until
 
 
@@ -66,11 +61,9 @@ def test_operator_deletes_a_root_password_with_assume_root(cluster):
 
 
 def test_root_recovery_needs_the_recovery_key_and_a_day(cluster):
-    saved, email, key = (
-        cluster.folder / "acme.toml",
-        "owner@acme.example",
-        cluster.data / "recovery.pem",
-    )
+    saved = cluster.folder / "acme.toml"
+    email = "owner@acme.example"
+    key = cluster.data / "recovery.pem"
     account = cluster.tidegate_json("account", "create", "acme", email, "--save-profile", saved)[
         "account"
     ]["id"]

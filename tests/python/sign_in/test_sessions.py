@@ -9,13 +9,7 @@ import pytest
 
 from support.cluster import ACCOUNT
 from support.login_client import LoginClient
-from support.sign_in import (
-    NEW_PASSWORD,
-    PASSWORD,
-    SESSION_COOKIE,
-    Browser,
-    fail_sign_ins,
-)
+from support.sign_in import NEW_PASSWORD, PASSWORD, SESSION_COOKIE, Browser, fail_sign_ins
 from support.wait import wait_until
 
 
@@ -40,10 +34,8 @@ def test_partitioned_region_rejects_sign_ins_and_keeps_its_sessions(cluster, hea
 
 
 def test_session_expires_when_idle_and_after_twelve_hours(cluster):
-    busy, idle = (
-        Browser(cluster).signed_in(cluster.create_user("max", "iam:*")),
-        Browser(cluster).signed_in("max"),
-    )
+    busy = Browser(cluster).signed_in(cluster.create_user("max", "iam:*"))
+    idle = Browser(cluster).signed_in("max")
     cluster.advance_clock(600)
     assert busy.is_signed_in() and idle.send("/", x_tidegate_passive="1").status == 200
     assert (
@@ -148,10 +140,8 @@ def test_fixation_csrf_framing_and_open_redirects_fail(cluster):
             victim.send(LoginClient(victim).path(redirect_uri=uri), {"answer": "no"}).status == 400
         )
     assert "<b>x" not in Browser(cluster).sign_in('"><b>x').text
-    trust, cookie = (
-        ssl.create_default_context(cafile=cluster.profile["ca"]),
-        victim.cookies[SESSION_COOKIE],
-    )
+    trust = ssl.create_default_context(cafile=cluster.profile["ca"])
+    cookie = victim.cookies[SESSION_COOKIE]
     response = httpx.post(
         cluster.endpoint("n1")["aws"],
         content="Action=GetUser&Version=2010-05-08",

@@ -10,26 +10,19 @@ import urllib.parse
 import jwt
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from support.sign_in import (
-    Browser,
-    ConsoleCluster,
-)
+from support.sign_in import Browser, ConsoleCluster
 
 
 class LoginClient:
     """The state of one `aws login`. A copy of it is equivalent to a stolen token cache."""
 
-    CLIENT, REDIRECT_URI = (
-        "arn:aws:signin:::devtools/same-device",
-        "http://127.0.0.1:9/oauth/callback",
-    )
+    CLIENT = "arn:aws:signin:::devtools/same-device"
+    REDIRECT_URI = "http://127.0.0.1:9/oauth/callback"
 
     def __init__(self, browser: Browser):
-        self.browser, self.verifier, self.key = (
-            browser,
-            secrets.token_hex(32),
-            ec.generate_private_key(ec.SECP256R1()),
-        )
+        self.browser = browser
+        self.verifier = secrets.token_hex(32)
+        self.key = ec.generate_private_key(ec.SECP256R1())
         self.code, self.tokens = "", {}
 
     def path(self, **other) -> str:

@@ -140,12 +140,10 @@ class Browser:
         cookies: dict | None = None,
         address: str = "127.0.0.1",
     ):
-        self.cluster, self.url, self.cookies, self.address = (
-            cluster,
-            cluster.console_url(node),
-            dict(cookies or {}),
-            address,
-        )
+        self.cluster = cluster
+        self.url = cluster.console_url(node)
+        self.cookies = dict(cookies or {})
+        self.address = address
 
     def at(self, node: str) -> "Browser":
         """Returns a copy that sends its requests to another node."""
