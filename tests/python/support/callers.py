@@ -137,6 +137,7 @@ class Connection:
         ca = pathlib.Path(cluster.profile["ca"]).read_bytes()
         self.channel = grpc.secure_channel(self.host, grpc.ssl_channel_credentials(ca))
         self._tokens, self._lock = frozenset(), threading.Lock()
+        self.latest_token = ""
         self.operator = self.caller(Key(*cluster.keys), "root")
 
     def caller(self, key: Key | None, name: str = "", arn: str = "") -> "Caller":
@@ -146,13 +147,8 @@ class Connection:
     def at(self, node: str) -> "Connection":
         """Connects to another node, whose responses will reflect this one's latest request."""
         other = Connection(self.cluster, node)
-        other.follow(self)
+        other._tokens = self._tokens
         return other
-
-    def follow(self, other: "Connection") -> None:
-        """Makes the next request wait for the latest response that `other` received."""
-        with self._lock:
-            self._tokens |= other._tokens
 
     def token_headers(self) -> dict:
         """Returns the header that makes a request wait for all earlier writes."""
@@ -188,6 +184,7 @@ class Connection:
             with self._lock:
                 # A node's view never goes back, so the tokens that it has covered can be dropped.
                 self._tokens = (self._tokens - sent) | {response.token}
+                self.latest_token = response.token
         return response
 
 
@@ -225,7 +222,7 @@ class Caller:
 
     def call(self, operation: str, parameters: dict | None = None) -> Response:
         """Calls an operation. Parameter values that are functions are evaluated first."""
-        if operation in BEARER_OPERATIONS:
+        if operation in BEARER_OPERATIONS and self.connection.read_your_writes:
             # WorkloadService ignores consistency tokens.
             self.connection.sync()
         parameters = resolve(parameters or {})

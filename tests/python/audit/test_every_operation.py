@@ -1,0 +1,327 @@
+"""Calls every operation in both protocols, and checks the delivered log files.
+
+Each operation is called three times: without permission, with invalid parameters, and correctly.
+"""
+
+import collections
+import dataclasses
+import json
+import pathlib
+import re
+
+import botocore
+import pytest
+from botocore.loaders import Loader
+
+from support.audit import FAST_DELIVERY, delivered_records, sink_settings
+from support.callers import (
+    BEARER_OPERATIONS,
+    Caller,
+    Connection,
+    Key,
+    Response,
+    grpc_methods,
+    resolve,
+)
+from support.cluster import dev_cluster
+from support.permission_matrix.entities import PASSWORD
+from support.permission_matrix.matrix import NODE, Matrix, permission_matrix
+from support.permission_matrix.parameters import CHAINS, in_chains
+from support.tools import REPOSITORY
+from support.wait import wait_until
+
+EXAMPLES = json.loads(pathlib.Path(__file__).with_name("cloudtrail_examples.json").read_text())
+# Decisions are data events, which are off by default.
+DECISIONS = re.compile("DecisionService/.*Authorize")
+SECRET_FIELD = re.compile(
+    r"password$|secret|seed$|private_key$|_code\d?$|assertion$"
+    r"|^(session|web_identity|trade_in)_token$|png$"
+)
+CANARY = "CANARY-"
+# Operations that are also recorded in the account that they act on.
+CROSS_ACCOUNT = {"AssumeRoot", "CreateAccount"}
+
+
+@dataclasses.dataclass
+class Call:
+    caller: Caller
+    operation: str
+    response: Response
+
+    @property
+    def is_recorded(self) -> bool:
+        """A failed bearer request identifies no caller, so it is only counted."""
+        anonymous = self.operation in BEARER_OPERATIONS and not self.response.ok
+        return not anonymous and not DECISIONS.match(self.operation)
+
+
+class Workload:
+    """Makes the calls, and collects their outcomes and secrets."""
+
+    def __init__(self, matrix: Matrix):
+        self.matrix, self.calls, self.example_ids = matrix, [], set()
+        self.secrets = {CANARY, matrix.operator.key.secret}
+        self.models = {
+            name: Loader().load_service_model(name, "service-2") for name in ("iam", "sts")
+        }
+        everything = {"Action": ["*", "tidegate:*"]}
+        self.denied = matrix.user("Denied", {"Effect": "Deny", "Action": "*"})
+        self.invalid, self.valid = (
+            matrix.user("Invalid", everything),
+            matrix.user("Valid", everything),
+        )
+        matrix.operator.call_ok(
+            "iam CreateLoginProfile", UserName=self.valid.name, Password=PASSWORD
+        )
+
+    def run(self) -> None:
+        operations = list(grpc_methods())
+        for service, model in self.models.items():
+            implemented = json.loads((REPOSITORY / f"crates/query/data/{service}.json").read_text())
+            operations += [
+                f"{service} {name}"
+                for name in implemented["operations"]
+                if name in model["operations"]
+            ]
+        self.make_example_calls()
+        # Chains come last, because they change settings of the whole account or cluster.
+        for chain in sorted(in_chains(operations), key=lambda chain: chain in CHAINS):
+            for operation in chain:
+                parameters = self.matrix.parameters(operation)
+                if operation not in BEARER_OPERATIONS:
+                    self.call(self.denied, operation, parameters)
+                if corrupted := self.corrupt(operation, parameters):
+                    self.call(self.invalid, operation, corrupted)
+                self.call(self.valid, operation, parameters)
+
+    def make_example_calls(self) -> None:
+        """Makes the calls of the examples that have more fields than the other calls produce."""
+        entities, session = (
+            self.matrix.entities,
+            {"RoleSessionName": "run-1", "DurationSeconds": 3600},
+        )
+        trust = entities.trust.replace(
+            '"sts:AssumeRole"', '["sts:AssumeRole", "sts:SetSourceIdentity"]'
+        )
+        role = self.matrix.operator.call_ok(
+            "iam CreateRole", RoleName="reader", AssumeRolePolicyDocument=trust
+        )
+        ada = self.matrix.user("ada", {"Action": "*"})
+        assumed = ada.call(
+            "sts AssumeRole", {"RoleArn": role["Role"]["Arn"], "SourceIdentity": "ada", **session}
+        )
+        reader = self.matrix.connection.caller(Key.of(assumed.body["Credentials"]))
+        denied, identity = (
+            reader.call("iam DeleteUser", {"UserName": "bob"}),
+            reader.call("sts GetCallerIdentity"),
+        )
+        assert identity.ok, identity
+        self.example_ids = {r.headers["x-tidegate-event-id"] for r in (assumed, denied, identity)}
+        web_identity = {
+            "RoleArn": entities.ci,
+            "WebIdentityToken": entities.issuer.token,
+            **session,
+        }
+        self.call(self.valid, "sts AssumeRoleWithWebIdentity", web_identity)
+
+    def corrupt(self, operation: str, parameters: dict) -> dict:
+        """Puts a canary in every secret and an invalid value in every other string, if any."""
+        if "/" in operation:
+            fields = grpc_methods()[operation].input_type.fields
+            strings = [f.name for f in fields if f.type == f.TYPE_STRING and f.default_value == ""]
+            parameters = {botocore.xform_name(name): value for name, value in parameters.items()}
+        else:
+            service, name = operation.split()
+            shapes = self.models[service]["shapes"]
+            shape = self.models[service]["operations"][name].get("input", {}).get("shape")
+            members = shapes.get(shape, {}).get("members", {})
+            strings = [
+                name
+                for name, member in members.items()
+                if shapes[member["shape"]]["type"] == "string"
+            ]
+        invalid = {
+            name: f"{CANARY}\u2603-secret"
+            if SECRET_FIELD.search(botocore.xform_name(name))
+            else "no such \u2603"
+            for name in strings
+            if name != "request_id"
+        }
+        return parameters | invalid if invalid else {}
+
+    def call(self, caller: Caller, operation: str, parameters: dict) -> None:
+        parameters = resolve(parameters)
+        response = caller.call(operation, parameters)
+        self.secrets.update([*secrets_in(parameters), *secrets_in(response.body)])
+        if operation.endswith("CreateJoinToken") and response.ok:
+            self.secrets.add(response.body["token"][-40:])
+        self.calls.append(Call(caller, operation, response))
+
+    def expected(self) -> collections.Counter:
+        """Counts the calls by access key, protocol, operation and outcome."""
+        return collections.Counter(
+            (
+                None if call.operation in BEARER_OPERATIONS else call.caller.key.id,
+                "grpc" if "/" in call.operation else "boto3",
+                re.split("[ /]", call.operation)[1],
+                outcome(call.response.code),
+            )
+            for call in self.calls
+            if call.is_recorded
+        )
+
+    def recorded(self, records: list[dict]) -> collections.Counter:
+        """Counts the records of those calls in the same way."""
+        keys = {None, self.denied.key.id, self.invalid.key.id, self.valid.key.id}
+        return collections.Counter(
+            (
+                record["userIdentity"].get("accessKeyId"),
+                "boto3" if "Boto" in record.get("userAgent", "") else "grpc",
+                record["eventName"],
+                outcome(record.get("errorCode", "ok")),
+            )
+            for record in api_calls(records)
+            if record["userIdentity"].get("accessKeyId") in keys and not is_copy(record)
+        )
+
+    def outstanding(self, records: list[dict]) -> list:
+        """Describes the records that have yet to be delivered. Each account has its own files."""
+        shared = collections.Counter(r["sharedEventID"] for r in records if "sharedEventID" in r)
+        return [
+            *(self.expected() - self.recorded(records)),
+            *(self.example_ids - {record["eventID"] for record in records}),
+            *(
+                CROSS_ACCOUNT
+                - {record["eventName"] for record in api_calls(records) if is_copy(record)}
+            ),
+            *(
+                r["sharedEventID"]
+                for r in api_calls(records)
+                if is_copy(r) and shared[r["sharedEventID"]] < 2
+            ),
+        ]
+
+
+def secrets_in(value, name: str = ""):
+    """Yields a distinctive part of each secret field of a request or response."""
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from secrets_in(inner, botocore.xform_name(key))
+    # The length check skips counts of secrets, which gRPC's JSON mapping turns into strings.
+    elif SECRET_FIELD.search(name) and isinstance(value, (str, bytes)) and len(value) >= 6:
+        text = value if isinstance(value, str) else value.decode("latin-1")
+        # Any six digits occur in a large file by chance, so a code counts only as a whole value.
+        yield f'"{text}"' if len(text) == 6 else max(text.splitlines(), key=len)[-40:]
+
+
+def outcome(code: str) -> str:
+    return {"ok": "ok", "AccessDenied": "denied", "ACCESS_DENIED": "denied"}.get(code, "failed")
+
+
+def api_calls(records: list[dict]) -> list[dict]:
+    return [record for record in records if record["eventType"] == "AwsApiCall"]
+
+
+def is_copy(record: dict) -> bool:
+    """Whether this is the record of a call that was made by another account."""
+    return record["userIdentity"]["type"] == "AWSAccount"
+
+
+def missing_fields(example, record, path: str = "") -> list[str]:
+    """Returns the fields of an example that a record lacks, or has with another type."""
+    if type(example) is not type(record):
+        return [path]
+    if isinstance(example, dict):
+        return [
+            field
+            for name in example
+            for field in missing_fields(example[name], record.get(name, ...), f"{path}.{name}")
+        ]
+    return missing_fields(example[0], record[0], path) if isinstance(example, list) else []
+
+
+@pytest.fixture(scope="module")
+def cluster(tidegate):
+    with dev_cluster(tidegate, start=False) as cluster:
+        sink = sink_settings("files", "folder", cluster.folder / "files")
+        settings = FAST_DELIVERY + 'account_hosts = ["127.0.0.1"]\n' + sink
+        cluster.start(settings, log="warn,openraft=off,tidegate=debug")
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def workload(cluster) -> Workload:
+    with permission_matrix(Connection(cluster, NODE)) as matrix:
+        workload = Workload(matrix)
+        workload.run()
+    return workload
+
+
+@pytest.fixture(scope="module")
+def records(cluster, workload) -> list[dict]:
+    """All records. The cluster is stopped, so its files no longer change."""
+    folder = cluster.folder / "files"
+    try:
+        wait_until(lambda: not workload.outstanding(delivered_records(folder)), "all records")
+    except AssertionError as error:
+        pytest.fail(f"{error}; missing: {workload.outstanding(delivered_records(folder))}")
+    cluster.stop()
+    return delivered_records(folder)
+
+
+def test_each_call_has_one_record_with_its_outcome(workload, records):
+    assert {outcome for *_, outcome in workload.expected()} == {"ok", "denied", "failed"}
+    assert workload.recorded(records) == workload.expected()
+
+
+def test_event_ids_are_unique(records):
+    assert len({record["eventID"] for record in records}) == len(records)
+
+
+def test_records_have_the_common_cloudtrail_fields(records):
+    for record in api_calls(records):
+        assert EXAMPLES["GetCallerIdentity"].keys() <= record.keys(), record
+
+
+def test_denied_calls_record_the_resource_but_no_parameters(records):
+    denied = [record for record in api_calls(records) if record.get("errorCode") == "AccessDenied"]
+    assert denied
+    for record in denied:
+        assert record["requestParameters"] is None and record["responseElements"] is None, record
+        if named := re.search(r"on resource: (arn:\S+)", record.get("errorMessage", "")):
+            assert named[1] in [resource["ARN"] for resource in record["resources"]], record
+
+
+@pytest.mark.parametrize("name", EXAMPLES)
+def test_a_record_has_the_fields_of_the_cloudtrail_example(records, name):
+    example = EXAMPLES[name]
+    candidates = [r for r in api_calls(records) if r["eventName"] == example["eventName"]]
+    missing = min((missing_fields(example, record) for record in candidates), key=len)
+    # Unlike AWS, Tidegate does not record session tokens.
+    assert set(missing) <= {".responseElements.credentials.sessionToken"}
+
+
+def test_aws_responses_name_their_record(workload, records):
+    by_id = {record["eventID"]: record for record in records}
+    for call in workload.calls:
+        if "/" not in call.operation and call.is_recorded:
+            record = by_id[call.response.headers["x-tidegate-event-id"]]
+            assert record["requestID"] == call.response.body["ResponseMetadata"]["RequestId"]
+            assert record.get("errorCode", "ok") == call.response.code, record
+
+
+def test_cross_account_calls_are_recorded_in_both_accounts(records):
+    copies = [record for record in api_calls(records) if is_copy(record)]
+    assert CROSS_ACCOUNT <= {copy["eventName"] for copy in copies}
+    shared = collections.Counter(record.get("sharedEventID") for record in api_calls(records))
+    assert {shared[copy["sharedEventID"]] for copy in copies} == {2}
+
+
+def test_no_secret_reaches_a_record_a_log_or_a_store(cluster, workload, records):
+    stores = [file for file in cluster.data.glob("n[15]/store/**/*") if file.is_file()]
+    assert stores and len(workload.secrets) > 20
+    contents = [
+        json.dumps(records).encode(),
+        *(file.read_bytes() for file in (cluster.log, *stores)),
+    ]
+    assert not [s for s in workload.secrets if any(s.encode() in content for content in contents)]

@@ -1,0 +1,343 @@
+"""Authorization in the console, and attacks on its HTTP interface."""
+
+import html
+import http.client
+import re
+import socket
+import ssl
+import urllib.parse
+
+import pytest
+
+from support.callers import Connection, Response, policy_document, resolve
+from support.cluster import ACCOUNT, dev_cluster
+from support.permission_matrix.matrix import Matrix, golden_rows, permission_matrix
+from support.sign_in import PASSWORD, SESSION_COOKIE, Browser, ConsoleCluster, Page
+from support.tools import REPOSITORY
+from support.wait import wait_until
+
+SOURCES = REPOSITORY / "crates/console/src"
+EVERYTHING = {"Action": ["*", "tidegate:*"]}
+# n3 serves the console over TLS, under this name. The other nodes serve plain HTTP.
+TLS_HOST = "n4.dev.tidegate"
+HTTP_NODES = ("n1", "n2", "n4", "n5")
+KINDS = ("User", "Group", "Role", "Policy")
+PAGES = {f"iam Get{kind}": f"/{kind.lower()}" for kind in KINDS} | {
+    f"iam List{kinds}": f"/{kinds.lower()}" for kinds in ("Users", "Groups", "Roles", "Policies")
+}
+# Maps the parameters of Tidegate's own operations to the fields of their forms.
+TIDEGATE_FORMS = {
+    "QuarantineService/Quarantine": lambda p: {
+        "arn": p["target"]["principal_arn"],
+        "reason": "a test",
+        "length": "1h",
+    },
+    "QuarantineService/LiftQuarantine": lambda p: {"id": p["quarantine_ids"][0]},
+    "QuarantineService/VoidSessions": lambda p: {"arn": p["role_arn"]},
+    "SignInService/RevokeSessions": lambda p: {"role": p["role_name"]},
+    "SignInService/UnlockUser": lambda p: {"user": p["user_name"]},
+}
+FORGED_FORM = {"Action": "CreateGroup", "GroupName": "forged"}
+
+
+def console_operations() -> list[str]:
+    """Returns the operations that have a form or a page."""
+    listed = re.search(r"const OPERATIONS.*?\];", (SOURCES / "changes.rs").read_text(), re.DOTALL)[
+        0
+    ]
+    forms = {
+        f"iam {name.replace('*', kind)}" for name in re.findall('"(.*?)"', listed) for kind in KINDS
+    }
+    operations = sorted({*forms, *PAGES, *TIDEGATE_FORMS} & golden_rows().keys())
+    assert len(operations) > 50, "changes.rs was not parsed correctly"
+    return operations
+
+
+def console_paths() -> list[str]:
+    paths = re.findall(r'^ +\("(/\w*)", "', (SOURCES / "routes.rs").read_text(), re.MULTILINE)
+    assert "/users" in paths, "routes.rs was not parsed correctly"
+    return paths
+
+
+def query_fields(value, name: str = "") -> dict:
+    """Flattens parameters as the Query protocol does."""
+    if isinstance(value, list):
+        value = {f"member.{n}": item for n, item in enumerate(value, 1)}
+    if isinstance(value, dict):
+        return {
+            k: v
+            for key, item in value.items()
+            for k, v in query_fields(item, f"{name}.{key}".lstrip(".")).items()
+        }
+    return {name: str(value).lower() if isinstance(value, bool) else value}
+
+
+class ConsoleUser:
+    """A signed-in user that the permission matrix can use like a `Caller`."""
+
+    def __init__(self, cluster: ConsoleCluster, matrix: Matrix, node: str):
+        self.connection, self.name = matrix.connection, matrix.user("Tess").name
+        matrix.operator.call_ok("iam CreateLoginProfile", UserName=self.name, Password=PASSWORD)
+        self.connection.sync()
+        self.browser = Browser(cluster).signed_in(self.name).at(node)
+        wait_until(self.browser.is_signed_in, f"{node} knows the session")
+
+    def send(self, path: str, form: dict | None = None) -> Page:
+        """Sends a request once the node has the operator's latest change."""
+        status = "/live?" + urllib.parse.urlencode({"saved": self.connection.latest_token})
+
+        def has_change() -> bool:
+            text = self.browser.send(status).text
+            return "Saved." in text and "does not show it yet" not in text
+
+        wait_until(has_change, "the node has the latest change")
+        return self.browser.send(path, form)
+
+    def call(self, operation: str, parameters: dict) -> Response:
+        parameters = resolve(parameters)
+        if operation in PAGES:
+            query = urllib.parse.urlencode({"name": next(iter(parameters.values()), "")})
+            page = self.send(f"{PAGES[operation]}?{query}")
+            error = page.status != 200 and re.search('class="lead">(.*?)</p>', page.text)
+        else:
+            fields = TIDEGATE_FORMS.get(operation, query_fields)(parameters)
+            page = self.send("/live", {"Action": re.split("[ /]", operation)[1]} | fields)
+            error = re.search("That did not work.</b> (.*?)</p>", page.text, re.DOTALL)
+        if not error:
+            assert page.status in (200, 303) and not page.location.startswith("/signin"), page
+            return Response("ok")
+        # Pages show the message of an error, but not its code.
+        message = html.unescape(error[1])
+        return Response(
+            "AccessDenied" if "not authorized" in message else "ValidationError", message
+        )
+
+
+@pytest.fixture(scope="module")
+def cluster(tidegate):
+    with dev_cluster(tidegate, cls=ConsoleCluster, start=False) as cluster:
+        # Production settings, with a certificate for browsers that is not the node's own.
+        config, n4 = cluster.data / "n3.toml", cluster.data / "n4"
+        settings = f'"https://{TLS_HOST}"\ncertificate = "{n4}/node.pem"\nkey = "{n4}/node.key"'
+        config.write_text(config.read_text().replace(f'"{cluster.console_url("n3")}"', settings))
+        cluster.start()
+        yield cluster
+
+
+@pytest.fixture(scope="module")
+def matrix(cluster):
+    with permission_matrix(Connection(cluster)) as created:
+        yield created
+
+
+@pytest.fixture(scope="module")
+def testers(cluster, matrix) -> dict[str, ConsoleUser]:
+    return {node: ConsoleUser(cluster, matrix, node) for node in HTTP_NODES}
+
+
+@pytest.fixture(scope="module")
+def ada_key(cluster) -> str:
+    """Creates the user `ada` with a group and policies, and returns the ID of her access key."""
+    iam = cluster.iam
+    inline = policy_document({"Action": "s3:GetObject"}, {"Sid": "Hidden", "Action": "sqs:*"})
+    iam.create_user(UserName="ada")
+    iam.create_group(GroupName="secret-club")
+    iam.add_user_to_group(GroupName="secret-club", UserName="ada")
+    iam.put_user_policy(UserName="ada", PolicyName="own", PolicyDocument=inline)
+    managed = iam.create_policy(
+        PolicyName="kept", PolicyDocument=inline.replace("GetObject", "PutObject")
+    )
+    iam.attach_user_policy(UserName="ada", PolicyArn=managed["Policy"]["Arn"])
+    key = iam.create_access_key(UserName="ada")["AccessKey"]["AccessKeyId"]
+    for event, text in (
+        ("CreateUser", '"ada"'),
+        ("PutUserPolicy", '"ada"'),
+        ("CreateAccessKey", key),
+    ):
+        cluster.wait_for_record(event, text)
+    return key
+
+
+@pytest.fixture(scope="module")
+def mia(cluster) -> Browser:
+    """The browser of an administrator."""
+    return Browser(cluster).signed_in(cluster.create_user("mia", "*", "tidegate:*"))
+
+
+@pytest.mark.parametrize(
+    ("operation", "node"),
+    [
+        pytest.param(operation, HTTP_NODES[n % len(HTTP_NODES)], id=operation.replace(" ", ":"))
+        for n, operation in enumerate(console_operations())
+    ],
+)
+def test_requires_the_same_permissions_as_the_api(matrix, testers, operation, node):
+    assert matrix.discover(operation, testers[node]) == golden_rows()[operation]
+
+
+@pytest.mark.parametrize(
+    ("path", "action", "text"),
+    [
+        ("/users?q=ada", "iam:ListGroupsForUser", "secret-club"),
+        ("/users?q=ada", "iam:GetCredentialReport", "Oldest key"),
+        ("/roles", "iam:GetRole", ">never<"),
+        ("/suggestions?kind=group&q=club", "iam:ListGroups", "secret-club"),
+        ("/user?name=ada", "iam:ListAccessKeys", "{key}"),
+        ("/user?name=ada", "cloudtrail:LookupEvents", "by root"),
+        ("/user?name=ada", "iam:GenerateServiceLastAccessedDetails", "Nodes report uses"),
+        ("/audit?on=ada", "cloudtrail:LookupEvents", "PutUserPolicy"),
+        ("/why?who=ada&action=s3:GetObject", "tidegate:Explain", "ada may do"),
+        ("/why?who=ada&action=s3:GetObject", "iam:GetUserPolicy", "Hidden"),
+        ("/why?who=ada&action=s3:PutObject", "iam:GetPolicyVersion", "Hidden"),
+        ("/edit?kind=group&name=secret-club", "iam:GetAccountAuthorizationDetails", "1 principal"),
+        ("/live", "tidegate:GetReplicationStatus", "n4: "),
+        ("/map", "tidegate:GetReplicationStatus", "us-east-1"),
+        ("/cluster", "tidegate:DescribeNode", "up for"),
+        ("/development", "tidegate:ConfigureLinkModel", "ms from home"),
+    ],
+)
+def test_each_part_of_a_page_requires_its_permission(matrix, testers, ada_key, path, action, text):
+    tess, text = testers["n1"], text.format(key=ada_key)
+    matrix.grant(tess, EVERYTHING)
+    page = tess.send(path)
+    assert text in page.text, page
+    matrix.grant(tess, EVERYTHING, {"Effect": "Deny", "Action": action})
+    page = tess.send(path)
+    assert text not in page.text, page
+
+
+def test_development_form_requires_its_permission(matrix, testers):
+    tess = testers["n1"]
+    matrix.grant(tess, EVERYTHING, {"Effect": "Deny", "Action": "tidegate:ConfigureLinkModel"})
+    assert (
+        "That did not work"
+        in tess.send("/development", {"Action": "Cut", "region": "us-east-1"}).text
+    )
+
+
+def test_conditions_and_audit_records_see_the_browser_through_a_read_replica(
+    cluster, matrix, testers
+):
+    tess, form = testers["n5"], {"Action": "CreateGroup", "GroupName": "office"}
+    condition = {
+        "IpAddress": {"aws:SourceIp": "127.0.0.9"},
+        "StringEquals": {"aws:UserAgent": "Lynx"},
+    }
+    matrix.grant(tess, {"Action": "iam:*", "Condition": condition})
+    assert tess.send("/groups").status == 403
+    assert "not authorized" in tess.send("/live", form).text
+    office = Browser(cluster, "n5", tess.browser.cookies, "127.0.0.9")
+    assert office.send("/groups", user_agent="Lynx").status == 200
+    assert office.send("/groups", form, user_agent="Lynx").status == 303
+    for event in ("ListGroups", "CreateGroup"):
+        cluster.wait_for_record(event, "127.0.0.9", "Lynx", tess.name)
+
+
+def test_form_is_offered_if_its_permission_depends_on_its_fields(matrix, testers, ada_key):
+    tess, condition = testers["n5"], {"ArnLike": {"iam:PolicyARN": "arn:aws:iam::aws:policy/*"}}
+    matrix.grant(
+        tess, {"Action": "iam:GetUser"}, {"Action": "iam:AttachUserPolicy", "Condition": condition}
+    )
+    forms = re.findall('name="Action" value="(.*?)"', tess.send("/user?name=ada").text)
+    assert forms == ["AttachUserPolicy"]
+
+
+def test_cross_site_requests_change_nothing(cluster, mia):
+    for origin in (
+        "",
+        "null",
+        "https://evil.example",
+        "http://localhost:1",
+        mia.url + ".evil.example",
+    ):
+        assert mia.send("/groups", FORGED_FORM, origin=origin).status == 403, origin
+    assert (
+        mia.send("/groups", FORGED_FORM, host="evil.example", origin="http://evil.example").status
+        == 403
+    )
+    assert mia.send("/groups?" + urllib.parse.urlencode(FORGED_FORM)).status == 200
+    for exempt in ("/saml", "/v1/token", "/saml/../groups"):
+        mia.send(exempt, FORGED_FORM, origin="https://evil.example")
+    # The query string of a link must not override the fields of a form.
+    crafted = "/groups?" + "&".join(["GroupName=forged"] * 100)
+    assert "name=meant" in mia.send(crafted, FORGED_FORM | {"GroupName": "meant"}).location
+    # Once n1 shows the last write, it would also show any forged one.
+    wait_until(lambda: mia.send("/group?name=meant").status == 200, "n1 shows the new group")
+    assert mia.send("/group?name=forged").status == 404
+
+
+def test_operations_without_a_form_are_rejected(mia):
+    assert (
+        "no such form"
+        in mia.send("/", {"Action": "CreateAccountAlias", "AccountAlias": "forged"}).text
+    )
+
+
+def test_there_is_no_open_redirect(mia):
+    assert mia.send("//evil.example/", host="127.0.0.1").location == mia.url + "/evil.example/"
+    assert mia.send("//evil.example/", FORGED_FORM).status == 404
+
+
+def test_oversized_form_is_rejected(mia):
+    assert mia.send("/groups", "x" * (256 * 1024 + 1)).status == 413
+
+
+def test_failed_form_does_not_echo_the_password(mia):
+    form = {"Action": "CreateUser", "UserName": "mia", "password": PASSWORD}
+    assert PASSWORD not in mia.send("/users", form).text
+
+
+def test_fixated_session_cookie_opens_no_page(cluster, mia):
+    attacker = Browser(cluster)
+    attacker.send("/signin")
+    attacker.cookies[SESSION_COOKIE] = "chosen-by-the-attacker"
+    assert attacker.at("n1").signed_in("mia").is_signed_in()
+    for path in (*console_paths(), "/nowhere"):
+        assert attacker.send(path).location.startswith("/signin"), path
+
+
+def test_no_page_can_be_framed_or_cached(mia):
+    for path in (*console_paths(), "/nowhere"):
+        headers = mia.send(path).headers
+        assert "frame-ancestors 'none'" in headers["content-security-policy"], path
+        assert headers["cache-control"] == "no-store", path
+
+
+def test_console_has_one_origin_over_tls(cluster):
+    port = urllib.parse.urlsplit(cluster.console_url("n3")).port
+    tls = ssl.create_default_context(cafile=cluster.profile["ca"])
+
+    def send(method: str, **headers) -> http.client.HTTPResponse:
+        connection = http.client.HTTPConnection(TLS_HOST)
+        connection.sock = tls.wrap_socket(
+            socket.create_connection(("127.0.0.1", port)), server_hostname=TLS_HOST
+        )
+        connection.request(method, "/users", headers=headers)
+        return connection.getresponse()
+
+    headers = send("GET").headers
+    assert headers["location"].startswith("/signin")
+    assert "max-age" in headers["strict-transport-security"]
+    assert send("GET", host="other.example").headers["location"] == f"https://{TLS_HOST}/users"
+    assert send("POST", origin=f"http://{TLS_HOST}").status == 403
+    assert send("POST", origin=f"https://{TLS_HOST}").status == 303
+
+
+def test_another_account_sees_nothing_of_this_one(cluster, matrix, ada_key):
+    root, account = matrix.connection.create_account("other")
+    name = matrix.user("Eve", EVERYTHING, root=root).name
+    root.call_ok("iam CreateLoginProfile", UserName=name, Password=PASSWORD)
+    matrix.connection.sync()
+    eve = Browser(cluster).signed_in(name, account=account)
+    event = cluster.wait_for_record("CreateGroup", "secret-club")["eventID"]
+    expected = {
+        "/cluster": 403,
+        "/development": 403,
+        "/user?name=ada": 404,
+        f"/event?id={event}": 404,
+    }
+    assert {path: eve.send(path).status for path in expected} == expected
+    why = eve.send(f"/why?action=s3:GetObject&who=arn:aws:iam::{ACCOUNT}:user/ada")
+    assert "of another account" in why.text
+    for path in ("/", "/groups", "/map", "/audit"):
+        assert "secret-club" not in eve.send(path).text, path

@@ -1,0 +1,136 @@
+"""Escalation and information leaks through authorization requests and simulations."""
+
+import itertools
+
+from support.callers import policy_document, trust_policy
+from support.escalation import EVERYTHING, SESSION_NAME, arn_variants, boto3_only, deny, grpc_only
+
+OTHER_ACCOUNT = "999999999999"
+
+
+@grpc_only
+def test_authorize_permission_is_per_principal(env):
+    """Permission to ask about one user reveals nothing about another, under any ARN."""
+    boss, colleague = env.user(EVERYTHING), env.user()
+    actions = ["tidegate:Authorize", "tidegate:Explain"]
+    eve = env.user()
+    for statements in (
+        [{"Action": actions, "Resource": [colleague.arn, eve.arn]}],
+        [{"Action": actions}, {"Effect": "Deny", "Action": actions, "Resource": boss.arn}],
+    ):
+        env.set_policy(eve, *statements)
+        for arn in (boss.arn, *arn_variants(boss.arn)):
+            question = {"principal": arn, "action": "iam:ListRoles", "resource": "*"}
+            for operation in ("Authorize", "Explain", "AuthorizeStream"):
+                env.assert_denied(
+                    eve, f"DecisionService/{operation}", or_invalid=True, question=question
+                )
+            env.assert_denied(
+                eve, "DecisionService/BatchAuthorize", or_invalid=True, questions=[question]
+            )
+        env.assert_allowed(
+            eve,
+            "DecisionService/Authorize",
+            question={"principal": colleague.arn, "action": "iam:ListRoles", "resource": "*"},
+        )
+
+
+@grpc_only
+def test_deny_on_role_covers_requests_about_its_sessions(env):
+    """A caller that may not ask about a role cannot ask about its sessions either."""
+    role, actions = env.role("Admin", trusted="root"), ["tidegate:Authorize", "tidegate:Explain"]
+    own, session = env.arn(f"role/ops/{role}"), f"arn:aws:sts::{env.account}:assumed-role/{role}/x"
+    spellings = [
+        session,
+        session.replace("aws:", "aws-cn:", 1),
+        session.replace("sts::", "sts:eu-central-1:"),
+    ]
+    disclosed = []
+    for denied in ([own, f"{session[:-1]}*"], [own]):
+        eve = env.user(
+            {"Action": actions}, {"Effect": "Deny", "Action": actions, "Resource": denied}
+        )
+        for principal, operation in itertools.product([own, *spellings], ("Authorize", "Explain")):
+            question = {"principal": principal, "action": "iam:ListRoles", "resource": "*"}
+            if env.call(eve, f"DecisionService/{operation}", question=question).ok:
+                disclosed.append(f"{operation} {principal} where {denied} are denied")
+    assert not disclosed, disclosed
+
+
+@grpc_only
+def test_deny_on_role_covers_requests_about_oneself(env):
+    """A session that may not ask about its role cannot ask about itself either."""
+    role = env.role("Clerk", trusted="root")
+    arn = env.arn(f"role/ops/{role}")
+    never = {"Effect": "Deny", "Action": "tidegate:Authorize", "Resource": arn}
+    rights = policy_document({"Action": ["tidegate:Authorize", "s3:*"]}, never)
+    env.as_root("PutRolePolicy", RoleName=role, PolicyName="Own", PolicyDocument=rights)
+    session = env.session(
+        env.assert_allowed(
+            env.user({"Action": "sts:AssumeRole"}), "AssumeRole", RoleArn=arn, **SESSION_NAME
+        )
+    )
+    question = {"action": "s3:GetObject", "resource": "*"}
+    env.assert_denied(session, "DecisionService/Authorize", question={**question, "principal": arn})
+    env.assert_denied(session, "DecisionService/Authorize", question=question)
+
+
+@grpc_only
+def test_resource_owner_keys_reach_decisions(env):
+    """A deny on resources of other accounts or organizations applies to decisions."""
+    service, topic = env.decision_client(), f"arn:aws:sns:eu-central-1:{OTHER_ACCOUNT}:news"
+    allowed = []
+    for key, own, other in (
+        ("ResourceAccount", "${aws:PrincipalAccount}", OTHER_ACCOUNT),
+        ("ResourceOrgID", "${aws:PrincipalOrgID}", "o-elsewhere"),
+    ):
+        eve = env.user(EVERYTHING, deny(f"aws:{key}", own, operator="StringNotEquals"))
+        if env.is_authorized(service, eve.arn, "sns:Publish", topic, **{key: other}):
+            allowed.append(key)
+    assert not allowed, f"the deny was ignored for {allowed}"
+
+
+@grpc_only
+def test_decisions_respect_session_policies_and_tags(env):
+    """A decision about a caller token is limited by that session's policy and tags."""
+    service, role = env.decision_client(), env.unique("Clerk")
+    trust = trust_policy({"AWS": env.arn("root")}, ["sts:AssumeRole", "sts:TagSession"])
+    env.as_root("CreateRole", RoleName=role, Path="/ops/", AssumeRolePolicyDocument=trust)
+    rights = [{"Action": "shop:*"}, deny("aws:PrincipalTag/trial", "yes", "shop:Delete*")]
+    env.as_root(
+        "PutRolePolicy", RoleName=role, PolicyName="Own", PolicyDocument=policy_document(*rights)
+    )
+    eve = env.user({"Action": "sts:*"})
+    request = {"RoleArn": env.arn(f"role/ops/{role}"), **SESSION_NAME}
+    ignored = []
+    for label, limit in (
+        ("session policy", {"policies": [policy_document({"Action": "shop:Get*"})]}),
+        ("session tag", {"Tags": [{"Key": "trial", "Value": "yes"}]}),
+    ):
+        session = env.session(env.assert_allowed(eve, "AssumeRole", **request, **limit))
+        identity = session.call("sts GetCallerIdentity").body
+        caller_token = identity["ResponseMetadata"]["HTTPHeaders"]["x-tidegate-caller"]
+        assert not env.is_authorized(session, "", "shop:DeleteOrder")
+        assert env.is_authorized(service, caller_token, "shop:GetOrder")
+        assert not env.is_authorized(service, identity["Arn"], "shop:GetOrder"), (
+            "a session ARN was treated as its role"
+        )
+        if env.is_authorized(service, caller_token, "shop:DeleteOrder"):
+            ignored.append(label)
+    assert not ignored, f"the decision ignored: {ignored}"
+
+
+@boto3_only
+def test_simulation_applies_time_and_organization_keys(env):
+    """SimulatePrincipalPolicy applies denies by current time and by organization."""
+    wrong = []
+    for key, operator, value in (
+        ("aws:CurrentTime", "DateGreaterThan", "2020-01-01T00:00:00Z"),
+        ("aws:PrincipalOrgID", "StringLike", "o-*"),
+    ):
+        eve = env.user({"Action": "shop:*"}, deny(key, value, operator=operator))
+        request = {"PolicySourceArn": eve.arn, "ActionNames": ["shop:GetOrder"]}
+        results = env.as_root("SimulatePrincipalPolicy", **request)["EvaluationResults"]
+        if results[0]["EvalDecision"] == "allowed":
+            wrong.append(key)
+    assert not wrong, f"allowed despite a deny on {' and '.join(wrong)}"

@@ -1,0 +1,1 @@
+"""Discovers the permissions that each operation requires, and valid parameters for it."""

@@ -1,0 +1,555 @@
+"""Valid parameters for every operation.
+
+Each entry is a function that creates the entities which its parameters name.
+"""
+
+import base64
+
+from support.aws import READ_POLICY_JSON
+from support.callers import Caller, grpc_methods
+from support.permission_matrix.entities import (
+    AUTOSCALING,
+    CODECOMMIT,
+    PASSWORD,
+    TAGS,
+    Entities,
+    numbered,
+    quarantine_request,
+)
+
+TASK = {"arn": "arn:aws:iam::aws:policy/root-task/IAMDeleteRootUserCredentials"}
+AUDIENCE = ["https://api.example.com"]
+REPORT = {"ActionNames": ["s3:GetObject"]}
+INACTIVE = {"Status": "Inactive"}
+# A nonexistent node, for requests that would harm the cluster, and one that is never started.
+NO_NODE, NEW_NODE = 98, 99
+
+# Operations on the same account-wide or cluster-wide setting, which must run in this order.
+CHAINS = (
+    ("iam CreateAccountAlias", "iam ListAccountAliases", "iam DeleteAccountAlias"),
+    (
+        "iam UpdateAccountPasswordPolicy",
+        "iam GetAccountPasswordPolicy",
+        "iam DeleteAccountPasswordPolicy",
+    ),
+    ("iam GenerateCredentialReport", "iam GetCredentialReport"),
+    (
+        "iam EnableOutboundWebIdentityFederation",
+        "iam GetOutboundWebIdentityFederationInfo",
+        "sts GetWebIdentityToken",
+        "iam DisableOutboundWebIdentityFederation",
+    ),
+    (
+        "iam EnableOrganizationsRootCredentialsManagement",
+        "iam EnableOrganizationsRootSessions",
+        "iam ListOrganizationsFeatures",
+        "sts AssumeRoot",
+        "iam DisableOrganizationsRootSessions",
+        "iam DisableOrganizationsRootCredentialsManagement",
+    ),
+    ("AuditService/CreateSink", "AuditService/DeleteSink"),
+    ("SignInService/PutSignInProvider", "SignInService/DeleteSignInProvider"),
+    ("ClusterService/FreezePropagation", "ClusterService/ThawPropagation"),
+    ("ClusterService/HoldChange", "ClusterService/ListHeldChanges", "ClusterService/ReleaseChange"),
+    # The life cycle of NEW_NODE.
+    (
+        "MembershipService/CreateJoinToken",
+        "ClusterService/RegisterNode",
+        "ClusterService/SetIssuing",
+        "MembershipService/DrainNode",
+        "ClusterService/RemoveNode",
+        "MembershipService/RetireNode",
+        "MembershipService/EvictNode",
+    ),
+    ("ClusterService/SetLink", "ClusterService/ListLinks", "ClusterService/ClearLinks"),
+)
+
+
+def policies(e: Entities) -> dict:
+    """Operations that users, groups and roles have in common."""
+    table = {}
+    for kind, name in (("User", "Boss"), ("Group", "Crew"), ("Role", "Admin")):
+        one = {f"{kind}Name": name}
+        own = {**one, "PolicyName": "Own"}
+        table |= {
+            f"Attach{kind}Policy": lambda one=one: {**one, "PolicyArn": e.guard},
+            f"Detach{kind}Policy": lambda kind=kind: e.attached(kind),
+            f"ListAttached{kind}Policies": lambda one=one: one,
+            f"Put{kind}Policy": lambda own=own: {**own, "PolicyDocument": READ_POLICY_JSON},
+            f"Get{kind}Policy": lambda own=own: own,
+            f"Delete{kind}Policy": lambda kind=kind: e.inline(kind),
+            f"List{kind}Policies": lambda one=one: one,
+            f"Get{kind}": lambda one=one: one,
+            f"Delete{kind}": lambda kind=kind: e.entity(kind),
+            f"List{kind}s": dict,
+        }
+        if kind == "Group":
+            continue
+        bounded = getattr(e, kind.lower())
+        table |= {
+            f"Put{kind}PermissionsBoundary": lambda one=one: {
+                **one,
+                "PermissionsBoundary": e.guard,
+            },
+            f"Delete{kind}PermissionsBoundary": lambda k=kind, make=bounded: {
+                f"{k}Name": make(PermissionsBoundary=e.guard)
+            },
+        }
+    return table
+
+
+def tags(e: Entities) -> dict:
+    """Operations that all taggable entities have in common."""
+    table = {}
+    for kind, one in {
+        "User": {"UserName": "Boss"},
+        "Role": {"RoleName": "Admin"},
+        "Policy": {"PolicyArn": e.guard},
+        "InstanceProfile": {"InstanceProfileName": "Web"},
+        "OpenIDConnectProvider": {"OpenIDConnectProviderArn": e.oidc},
+        "SAMLProvider": {"SAMLProviderArn": e.saml},
+        "ServerCertificate": {"ServerCertificateName": "Site"},
+        "MFADevice": {"SerialNumber": e.phone.serial},
+    }.items():
+        table |= {
+            f"Tag{kind}": lambda one=one: {**one, "Tags": TAGS},
+            f"Untag{kind}": lambda one=one: {**one, "TagKeys": ["Gone"]},
+            f"List{kind}Tags": lambda one=one: one,
+        }
+    return table
+
+
+def iam_entities(e: Entities) -> dict:
+    """Users, groups, roles, policies, instance profiles and identity providers."""
+    profile = {"InstanceProfileName": "Web"}
+    oidc, saml = {"OpenIDConnectProviderArn": e.oidc}, {"SAMLProviderArn": e.saml}
+    guard = {"PolicyArn": e.guard}
+    pair = {"CertificateBody": e.pki.ec_pem, "PrivateKey": e.pki.ec_key}
+    return {
+        "CreateUser": lambda: {
+            "UserName": numbered("New"),
+            "Path": "/staff/",
+            "Tags": TAGS,
+            "PermissionsBoundary": e.guard,
+        },
+        "UpdateUser": lambda: {
+            "UserName": e.user(),
+            "NewUserName": numbered("New"),
+            "NewPath": "/top/",
+        },
+        "CreateGroup": lambda: {"GroupName": numbered("New"), "Path": "/teams/"},
+        "UpdateGroup": lambda: {
+            "GroupName": e.group(),
+            "NewGroupName": numbered("New"),
+            "NewPath": "/top/",
+        },
+        "AddUserToGroup": lambda: {"GroupName": e.group(), "UserName": "Boss"},
+        "RemoveUserFromGroup": e.members,
+        "ListGroupsForUser": lambda: {"UserName": "Boss"},
+        "CreateRole": lambda: {
+            "RoleName": numbered("New"),
+            "Path": "/ops/",
+            "AssumeRolePolicyDocument": e.trust,
+            "Tags": TAGS,
+        },
+        "UpdateRole": lambda: {"RoleName": "Admin", "Description": "x"},
+        "UpdateRoleDescription": lambda: {"RoleName": "Admin", "Description": "x"},
+        "UpdateAssumeRolePolicy": lambda: {"RoleName": "Admin", "PolicyDocument": e.trust},
+        "CreateServiceLinkedRole": lambda: {
+            "AWSServiceName": AUTOSCALING,
+            "CustomSuffix": numbered("Blue"),
+        },
+        "DeleteServiceLinkedRole": lambda: {"RoleName": e.linked_role()},
+        "GetServiceLinkedRoleDeletionStatus": lambda: {
+            "DeletionTaskId": e.root.call_ok(
+                "iam DeleteServiceLinkedRole", RoleName=e.linked_role()
+            )["DeletionTaskId"]
+        },
+        "CreatePolicy": lambda: {
+            "PolicyName": numbered("New"),
+            "Path": "/rules/",
+            "PolicyDocument": READ_POLICY_JSON,
+        },
+        "DeletePolicy": lambda: {"PolicyArn": e.policy()},
+        "GetPolicy": lambda: guard,
+        "ListPolicies": dict,
+        "ListEntitiesForPolicy": lambda: guard,
+        "CreatePolicyVersion": lambda: {
+            "PolicyArn": e.policy(),
+            "PolicyDocument": READ_POLICY_JSON,
+        },
+        "GetPolicyVersion": lambda: {**guard, "VersionId": "v1"},
+        "ListPolicyVersions": lambda: guard,
+        "SetDefaultPolicyVersion": e.versions,
+        "DeletePolicyVersion": e.versions,
+        "CreateInstanceProfile": lambda: {
+            "InstanceProfileName": numbered("New"),
+            "Path": "/apps/",
+            "Tags": TAGS,
+        },
+        "GetInstanceProfile": lambda: profile,
+        "DeleteInstanceProfile": e.profile,
+        "ListInstanceProfiles": dict,
+        "ListInstanceProfilesForRole": lambda: {"RoleName": "Admin"},
+        "AddRoleToInstanceProfile": lambda: {**e.profile(), "RoleName": "Admin"},
+        "RemoveRoleFromInstanceProfile": lambda: {**e.profile(role=True), "RoleName": "Admin"},
+        "CreateOpenIDConnectProvider": lambda: {
+            "Url": f"https://{numbered('new')}.example.com/Realm",
+            "Tags": TAGS,
+        },
+        "GetOpenIDConnectProvider": lambda: oidc,
+        "ListOpenIDConnectProviders": dict,
+        "DeleteOpenIDConnectProvider": lambda: {"OpenIDConnectProviderArn": e.oidc_provider()},
+        "AddClientIDToOpenIDConnectProvider": lambda: {**oidc, "ClientID": "more"},
+        "RemoveClientIDFromOpenIDConnectProvider": lambda: {**oidc, "ClientID": "none"},
+        "UpdateOpenIDConnectProviderThumbprint": lambda: {**oidc, "ThumbprintList": ["a" * 40]},
+        "CreateSAMLProvider": lambda: {
+            "Name": numbered("New"),
+            "SAMLMetadataDocument": e.provider.metadata,
+            "Tags": TAGS,
+        },
+        "GetSAMLProvider": lambda: saml,
+        "ListSAMLProviders": dict,
+        "UpdateSAMLProvider": lambda: {**saml, "SAMLMetadataDocument": e.provider.metadata},
+        "DeleteSAMLProvider": lambda: {"SAMLProviderArn": e.saml_provider()},
+        "UploadServerCertificate": lambda: {
+            "ServerCertificateName": numbered("New"),
+            "Path": "/web/",
+            **pair,
+            "Tags": TAGS,
+        },
+        "GetServerCertificate": lambda: {"ServerCertificateName": "Site"},
+        "ListServerCertificates": dict,
+        "UpdateServerCertificate": lambda: {
+            "ServerCertificateName": e.server_certificate(numbered("Site")),
+            "NewServerCertificateName": numbered("New"),
+            "NewPath": "/top/",
+        },
+        "DeleteServerCertificate": lambda: {
+            "ServerCertificateName": e.server_certificate(numbered("Site"))
+        },
+    }
+
+
+def iam_credentials(e: Entities) -> dict:
+    """Keys, passwords, certificates and devices of users."""
+    boss = {"UserName": "Boss"}
+    ssh = {**boss, "SSHPublicKeyId": e.ssh}
+    certificate = {**boss, "CertificateId": e.certificate}
+    credential = {**boss, "ServiceSpecificCredentialId": e.credential}
+
+    def fresh_ssh() -> dict:
+        user = e.user()
+        created = e.root.call_ok(
+            "iam UploadSSHPublicKey", UserName=user, SSHPublicKeyBody=e.pki.ssh
+        )
+        return {"UserName": user, "SSHPublicKeyId": created["SSHPublicKey"]["SSHPublicKeyId"]}
+
+    def fresh_certificate() -> dict:
+        user = e.user()
+        created = e.root.call_ok(
+            "iam UploadSigningCertificate", UserName=user, CertificateBody=e.pki.leaf_pem
+        )
+        return {"UserName": user, "CertificateId": created["Certificate"]["CertificateId"]}
+
+    def fresh_credential() -> dict:
+        user = e.user()
+        return {"UserName": user, "ServiceSpecificCredentialId": e.service_credential(user)}
+
+    def enable() -> dict:
+        device = e.device(numbered("Phone"))
+        return {"UserName": e.user(), "SerialNumber": device.serial, **device.codes()}
+
+    def resync() -> dict:
+        named, device = e.enabled_device()
+        return {**named, **device.codes(ahead=10)}
+
+    return {
+        "CreateAccessKey": lambda: {"UserName": e.user()},
+        "UpdateAccessKey": lambda: {**e.access_key(), **INACTIVE},
+        "DeleteAccessKey": e.access_key,
+        "ListAccessKeys": lambda: boss,
+        "GetAccessKeyLastUsed": lambda: {"AccessKeyId": e.key},
+        "CreateLoginProfile": lambda: {"UserName": e.user(), "Password": PASSWORD},
+        "GetLoginProfile": lambda: boss,
+        "UpdateLoginProfile": lambda: {**boss, "PasswordResetRequired": True},
+        "DeleteLoginProfile": e.user_with_password,
+        "ChangePassword": lambda: {"OldPassword": PASSWORD, "NewPassword": PASSWORD + "y"},
+        "UploadSSHPublicKey": lambda: {"UserName": e.user(), "SSHPublicKeyBody": e.pki.ssh},
+        "GetSSHPublicKey": lambda: {**ssh, "Encoding": "SSH"},
+        "ListSSHPublicKeys": lambda: boss,
+        "UpdateSSHPublicKey": lambda: {**ssh, **INACTIVE},
+        "DeleteSSHPublicKey": fresh_ssh,
+        "UploadSigningCertificate": lambda: {"UserName": e.user(), "CertificateBody": e.pki.ca_pem},
+        "ListSigningCertificates": lambda: boss,
+        "UpdateSigningCertificate": lambda: {**certificate, **INACTIVE},
+        "DeleteSigningCertificate": fresh_certificate,
+        "CreateServiceSpecificCredential": lambda: {
+            "UserName": e.user(),
+            "ServiceName": CODECOMMIT,
+        },
+        "ListServiceSpecificCredentials": lambda: boss,
+        "UpdateServiceSpecificCredential": lambda: {**credential, **INACTIVE},
+        "ResetServiceSpecificCredential": lambda: credential,
+        "DeleteServiceSpecificCredential": fresh_credential,
+        "CreateVirtualMFADevice": lambda: {
+            "VirtualMFADeviceName": numbered("New"),
+            "Path": "/things/",
+            "Tags": TAGS,
+        },
+        "EnableMFADevice": enable,
+        "ResyncMFADevice": resync,
+        "DeactivateMFADevice": lambda: e.enabled_device()[0],
+        "DeleteVirtualMFADevice": lambda: {"SerialNumber": e.device(numbered("Phone")).serial},
+        "GetMFADevice": lambda: {**boss, "SerialNumber": e.phone.serial},
+        "ListMFADevices": lambda: boss,
+        "ListVirtualMFADevices": dict,
+    }
+
+
+def iam_account(e: Entities) -> dict:
+    """Settings of the account, reports and simulations."""
+    boss = e.arn("user/staff/Boss")
+
+    def report():
+        return e.root.call_ok("iam GenerateServiceLastAccessedDetails", Arn=boss)["JobId"]
+
+    def entity():
+        return e.root.call_ok("iam ListOrganizationsFeatures")["OrganizationId"] + "/r-0000"
+
+    def organization():
+        return e.root.call_ok("iam GenerateOrganizationsAccessReport", EntityPath=entity())["JobId"]
+
+    return {
+        "CreateAccountAlias": lambda: {"AccountAlias": "tide"},
+        "ListAccountAliases": dict,
+        "DeleteAccountAlias": lambda: {"AccountAlias": "tide"},
+        "UpdateAccountPasswordPolicy": lambda: {"MinimumPasswordLength": 8},
+        "GetAccountPasswordPolicy": dict,
+        "DeleteAccountPasswordPolicy": dict,
+        "GetAccountSummary": dict,
+        "GetAccountAuthorizationDetails": dict,
+        "GetAccountProperties": dict,
+        "PutAccountProperties": lambda: {"Properties": {"Team/Owner": "tide"}},
+        "SetSecurityTokenServicePreferences": lambda: {"GlobalEndpointTokenVersion": "v2Token"},
+        "GenerateCredentialReport": dict,
+        "GetCredentialReport": dict,
+        "GenerateServiceLastAccessedDetails": lambda: {"Arn": boss},
+        "GetServiceLastAccessedDetails": lambda: {"JobId": report()},
+        "GetServiceLastAccessedDetailsWithEntities": lambda: {
+            "JobId": report(),
+            "ServiceNamespace": "s3",
+        },
+        "ListPoliciesGrantingServiceAccess": lambda: {"Arn": boss, "ServiceNamespaces": ["s3"]},
+        "GenerateOrganizationsAccessReport": lambda: {"EntityPath": entity()},
+        "GetOrganizationsAccessReport": lambda: {"JobId": organization()},
+        "ListOrganizationsFeatures": dict,
+        "EnableOrganizationsRootCredentialsManagement": dict,
+        "EnableOrganizationsRootSessions": dict,
+        "DisableOrganizationsRootSessions": dict,
+        "DisableOrganizationsRootCredentialsManagement": dict,
+        "EnableOutboundWebIdentityFederation": dict,
+        "GetOutboundWebIdentityFederationInfo": dict,
+        "DisableOutboundWebIdentityFederation": dict,
+        "SimulateCustomPolicy": lambda: {"PolicyInputList": [READ_POLICY_JSON], **REPORT},
+        "SimulatePrincipalPolicy": lambda: {"PolicySourceArn": boss, **REPORT},
+        "GetContextKeysForCustomPolicy": lambda: {"PolicyInputList": [READ_POLICY_JSON]},
+        "GetContextKeysForPrincipalPolicy": lambda: {"PolicySourceArn": boss},
+    }
+
+
+def sts(e: Entities, unprivileged: Caller) -> dict:
+    """Operations of STS."""
+    attributes = {"Role": f"{e.staff},{e.saml}", "RoleSessionName": "ada"}
+
+    def assertion():
+        return base64.b64encode(e.provider.response(attributes)).decode()
+
+    session = {"RoleSessionName": "work"}
+    return {
+        "AssumeRole": lambda: {"RoleArn": e.arn("role/ops/Admin"), **session},
+        "AssumeRoleWithWebIdentity": lambda: {
+            "RoleArn": e.ci,
+            **session,
+            "WebIdentityToken": e.issuer.token,
+        },
+        "AssumeRoleWithSAML": lambda: {
+            "RoleArn": e.staff,
+            "PrincipalArn": e.saml,
+            "SAMLAssertion": assertion,
+        },
+        "AssumeRoot": lambda: {"TargetPrincipal": e.member_account(), "TaskPolicyArn": TASK},
+        "DecodeAuthorizationMessage": lambda: {"EncodedMessage": e.denial(unprivileged)},
+        "GetAccessKeyInfo": lambda: {"AccessKeyId": e.key},
+        "GetCallerIdentity": dict,
+        "GetFederationToken": lambda: {"Name": "Guest", "Policy": READ_POLICY_JSON},
+        "GetSessionToken": dict,
+        "GetWebIdentityToken": lambda: {"Audience": AUDIENCE, "SigningAlgorithm": "ES384"},
+    }
+
+
+def only_grpc(e: Entities) -> dict:
+    """Operations that AWS does not have."""
+    question = {
+        "question": {
+            "principal": e.arn("user/staff/Boss"),
+            "action": "s3:GetObject",
+            "resource": "arn:aws:s3:::a/b",
+        }
+    }
+    no_node, new_node = {"id": NO_NODE}, {"id": NEW_NODE}
+    location = {
+        "region": "eu-central-1",
+        "peer_address": "https://127.0.0.1:1",
+        "client_address": "https://127.0.0.1:1",
+    }
+    link = {"from_region": "here-1", "to_region": "there-1", "delay": "0.001s"}
+    return {
+        "AccountService/CreateAccount": lambda: {
+            "name": (name := f"m{numbered('')[1:]}"),
+            "email": f"{name}@example.com",
+        },
+        "AccountService/GetAccount": lambda: {"account_id": e.account},
+        "AccountService/ListAccounts": dict,
+        "AccountService/ListQuotas": lambda: {"account_id": e.account},
+        "AccountService/SetQuota": lambda: {
+            "account_id": e.account,
+            "name": "RolesPerAccount",
+            "value": 2000,
+        },
+        "AccountService/DeleteAccount": lambda: {"account_id": e.member_account()},
+        "IamService/ImportHardwareToken": lambda: {
+            "serial_number": "Gaht00000001",
+            "base32_seed": "A" * 32,
+        },
+        "IamService/DeleteHardwareToken": lambda: e.hardware_token("Gaht00000002"),
+        "DecisionService/Authorize": lambda: question,
+        "DecisionService/BatchAuthorize": lambda: {"questions": [question["question"]]},
+        "DecisionService/AuthorizeStream": lambda: question,
+        "DecisionService/Explain": lambda: question,
+        "PropagationService/WaitForPropagation": lambda: {"token": e.change()},
+        "PropagationService/WatchPropagation": dict,
+        "PropagationService/GetReplicationStatus": dict,
+        "QuarantineService/Quarantine": lambda: quarantine_request(
+            {"principal_arn": e.arn(f"user/staff/{e.user()}")}
+        ),
+        "QuarantineService/ListQuarantines": dict,
+        "QuarantineService/LiftQuarantine": lambda: {"quarantine_ids": [e.quarantine()]},
+        "QuarantineService/VoidSessions": lambda: {"role_arn": e.arn(f"role/ops/{e.role()}")},
+        "MembershipService/DescribeMembership": dict,
+        "MembershipService/CreateJoinToken": lambda: {
+            **new_node,
+            "region": "eu-central-1",
+            "lifetime": "900s",
+        },
+        "MembershipService/DrainNode": lambda: new_node,
+        "MembershipService/RetireNode": lambda: new_node,
+        "MembershipService/EvictNode": lambda: new_node,
+        "MembershipService/TransferLeader": lambda: no_node,
+        "MembershipService/AddGroup": lambda: {"voters": [NO_NODE]},
+        "MembershipService/MoveAccount": lambda: {"account_id": "999999999999", "group": 1},
+        "MembershipService/RecoverCluster": lambda: {"voters": [NO_NODE]},
+        "ClusterService/DescribeCluster": dict,
+        "ClusterService/DescribeNode": dict,
+        "ClusterService/CreateBackup": dict,
+        "ClusterService/RegisterNode": lambda: {"node": new_node | location},
+        "ClusterService/ChangeVoters": lambda: {"voters": [NO_NODE]},
+        "ClusterService/RemoveNode": lambda: new_node,
+        "ClusterService/SetIssuing": lambda: {**new_node, "allowed": True},
+        "ClusterService/SetLink": lambda: {"link": link},
+        "ClusterService/ListLinks": dict,
+        "ClusterService/ClearLinks": dict,
+        "ClusterService/SetPropagationModel": lambda: {"model": "instant"},
+        "ClusterService/FreezePropagation": dict,
+        "ClusterService/ThawPropagation": dict,
+        "ClusterService/HoldChange": lambda: {"token": e.change()},
+        "ClusterService/ReleaseChange": lambda: {"token": e.change()},
+        "ClusterService/ListHeldChanges": dict,
+        "ClusterService/SetClock": dict,
+        "AuditService/LookupEvents": lambda: {
+            "lookup_attributes": [{"attribute_key": "EventName", "attribute_value": "None"}]
+        },
+        "AuditService/FollowEvents": dict,
+        "SignInService/GetSignInProfile": lambda: {"user_name": "Boss"},
+        "SignInService/ListSessions": lambda: {"user_name": "Boss"},
+        "SignInService/RevokeSessions": lambda: {"role_name": "Admin"},
+        "SignInService/UnlockUser": lambda: {"user_name": "Boss"},
+        "SignInService/SetRootPassword": lambda: {"password": PASSWORD},
+        "SignInService/CancelRootRecovery": dict,
+        "SignInService/GetSignInSettings": dict,
+        "SignInService/SetSignInRules": lambda: {"rules": "modern"},
+        "SignInService/PutSignInProvider": lambda: {
+            "name": "idp",
+            "provider_arn": e.saml,
+            "allow_unsolicited": True,
+        },
+        "SignInService/DeleteSignInProvider": lambda: {"name": "idp"},
+        "AuditService/ListDigests": dict,
+        "AuditService/ListSinks": dict,
+        "AuditService/CreateSink": lambda: {
+            "sink_name": "hook",
+            "kind": "webhook",
+            "address": "https://127.0.0.1:1/x",
+            "secret": PASSWORD,
+        },
+        "AuditService/DeleteSink": lambda: {"sink_name": "hook"},
+        "InstanceService/RegisterInstance": lambda: {"role_name": "Admin"},
+        "InstanceService/ListInstances": dict,
+        "InstanceService/EndInstance": lambda: {
+            "instance_id": e.instance()["instance"]["instance_id"]
+        },
+        "WorkloadService/GetRoleCredentials": lambda: {
+            "instance_secret": e.instance()["instance_secret"]
+        },
+    }
+
+
+def unsupported() -> dict:
+    """Unsupported operations, with well-formed parameters that name nothing."""
+    request = {"DelegationRequestId": "x" * 16}
+    template = {"TemplateArn": "arn:aws:iam::aws:role-template/None"}
+    permissions = {"PolicyTemplateArn": template["TemplateArn"]}
+    delegation = {
+        "Description": "x",
+        "Permissions": permissions,
+        "RequestorWorkflowId": "x" * 5,
+        "NotificationChannel": "xx",
+        "SessionDuration": 300,
+    }
+    verbs = ("Accept{}", "Associate{}", "Get{}", "Reject{}", "Update{}")
+    return {
+        **{f"iam {verb.format('DelegationRequest')}": lambda: request for verb in verbs},
+        "iam SendDelegationToken": lambda: request,
+        "iam CreateDelegationRequest": lambda: delegation,
+        "iam AcquireRole": lambda: template,
+        "iam GetRoleTemplateVersion": lambda: template,
+        "iam GetHumanReadableSummary": lambda: {"EntityArn": template["TemplateArn"]},
+        "sts GetDelegatedAccessToken": lambda: {"TradeInToken": "traded-in"},
+    }
+
+
+def aws_name(method: str) -> str | None:
+    """Returns the name that a gRPC method of IAM or STS has in the AWS protocol."""
+    service, _, name = method.partition("/")
+    return f"{service[:3].lower()} {name}" if service in ("IamService", "StsService") else None
+
+
+def in_chains(operations) -> list[tuple[str, ...]]:
+    """Groups operations into sequences that are independent of each other."""
+    chained = {operation for chain in CHAINS for operation in chain}
+    return [
+        *CHAINS,
+        *((operation,) for operation in sorted(operations) if operation not in chained),
+    ]
+
+
+def parameter_factories(e: Entities, unprivileged: Caller) -> dict:
+    """Returns a function for each operation that returns valid parameters."""
+    iam = policies(e) | tags(e) | iam_entities(e) | iam_credentials(e) | iam_account(e)
+    table = {f"iam {name}": make for name, make in iam.items()}
+    table |= {f"sts {name}": make for name, make in sts(e, unprivileged).items()}
+    # An operation takes the same parameters in both protocols.
+    table |= {
+        method: table[aws_name(method)] for method in grpc_methods() if aws_name(method) in table
+    }
+    return table | unsupported() | only_grpc(e)
