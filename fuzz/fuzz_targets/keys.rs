@@ -6,7 +6,7 @@ use libfuzzer_sys::fuzz_target;
 use tidegate_authn::{Certificate, SshKey};
 
 /// A certificate to which keys and chains are held.
-const OWN: &str = include_str!("../../tests/python/expired.pem");
+const OWN: &str = include_str!("../../tests/python/aws_api/expired.pem");
 
 fuzz_target!(|data: &[u8]| {
     // The first byte says what the rest is.

@@ -65,3 +65,17 @@ def cluster(tidegate):
     """A development cluster with default settings, shared by the tests of one module."""
     with dev_cluster(tidegate) as started:
         yield started
+
+
+@pytest.fixture(scope="module")
+def memory_cluster(tidegate):
+    """Like `cluster`, but it keeps its state in memory and can be reset."""
+    with dev_cluster(tidegate, args=["--in-memory"]) as started:
+        yield started
+
+
+@pytest.fixture
+def empty_cluster(memory_cluster):
+    """A cluster without any state from earlier tests. Much cheaper than starting another."""
+    memory_cluster.reset()
+    return memory_cluster

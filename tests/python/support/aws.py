@@ -32,6 +32,11 @@ def allow(*actions: str, **rest) -> str:
     return json.dumps({"Version": "2012-10-17", "Statement": statement})
 
 
+def padded_policy(statement: dict, size: int) -> str:
+    """Returns a policy that is slightly longer than `size` characters."""
+    return json.dumps({"Version": "2012-10-17", "Statement": {"Sid": "a" * size, **statement}})
+
+
 def assert_error(code: str, status: int, call, /, **parameters) -> str:
     """Asserts that a boto3 call fails with this code and HTTP status. Returns the message."""
     try:

@@ -107,6 +107,10 @@ class Cluster(Profile):
                 self.process.kill()
                 self.process.stdout.close()
 
+    def reset(self) -> None:
+        """Deletes all state of a cluster that was started with `--in-memory`."""
+        self.tidegate("dev", "reset")
+
     def log_tail(self, lines: int = 60) -> str:
         text = self.log.read_text(errors="replace") if self.log.exists() else ""
         return "\n".join(text.splitlines()[-lines:])

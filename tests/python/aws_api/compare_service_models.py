@@ -1,0 +1,44 @@
+"""Compares the service models in crates/query/data with those of the installed botocore.
+
+This is a maintenance tool, not a test: the models differ whenever AWS has extended its API. It
+prints the operations and shapes that differ, and exits with 1 if there are any.
+"""
+
+import json
+import pathlib
+import sys
+
+from botocore.loaders import Loader
+
+DOCUMENTATION = {"documentation", "documentationUrl", "examples"}
+
+
+def strip_documentation(value):
+    if isinstance(value, dict):
+        return {
+            k: strip_documentation(v)
+            for k, v in value.items()
+            if k not in DOCUMENTATION or not isinstance(v, str)
+        }
+    return [strip_documentation(v) for v in value] if isinstance(value, list) else value
+
+
+def main() -> None:
+    folder = pathlib.Path(__file__).resolve().parents[3] / "crates/query/data"
+    same = True
+    for service in ("iam", "sts"):
+        ours = json.loads((folder / f"{service}.json").read_text())
+        theirs = strip_documentation(Loader().load_service_model(service, "service-2"))
+        for part in ("operations", "shapes"):
+            names = sorted(ours[part].keys() | theirs[part].keys())
+            differ = [n for n in names if ours[part].get(n) != theirs[part].get(n)]
+            print(
+                f"{service}: {len(ours[part])} {part}, {len(differ)} differ",
+                *differ,
+            )
+            same = same and not differ
+    sys.exit(0 if same else 1)
+
+
+if __name__ == "__main__":
+    main()
