@@ -9,6 +9,16 @@ use std::{
     time::{Duration, Instant},
 };
 
+/// Shell functions that every step can call.
+///
+/// `build PROFILE` builds `tidegate` and the simulator, and makes the tests use that `tidegate`.
+const PRELUDE: &str = r#"
+    build() {
+      cargo build --quiet --workspace --bin tidegate --bin tidegate-sim --profile "$1"
+      export TIDEGATE=$TARGET/$1/tidegate TIDEGATE_PROGRAM=$TARGET/$1/tidegate
+    }
+"#;
+
 /// One check of a test tier.
 #[derive(Debug)]
 pub(crate) struct Step {
@@ -108,7 +118,9 @@ impl Runner<'_> {
         let target = env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
         let target = self.root.join(target);
         let mut command = Command::new("bash");
-        command.args(["-euo", "pipefail", "-c", script]).current_dir(self.root);
+        command
+            .args(["-euo", "pipefail", "-c", &format!("{PRELUDE}{script}")])
+            .current_dir(self.root);
         command.env("PATH", path_with(target.join("tools/venv/bin"))).env("TARGET", target);
         // `cargo run` describes xtask's own package in these variables. Some build scripts watch
         // them, so a nested `cargo` that inherited them would rebuild those dependencies.

@@ -37,31 +37,39 @@ pub(crate) const QUICK: &[Step] = &[
     },
 ];
 
-/// The rest of the integration tier. It reuses the build of `cargo test --workspace`.
+/// The rest of the integration tier. All steps test the same optimized binaries.
 pub(crate) const INTEGRATION: &[Step] = &[
     Step {
         name: "clippy",
         script: "cargo clippy --workspace --all-targets --quiet -- -D warnings",
         requires: &[],
     },
+    Step { name: "build", script: "build integration", requires: &[] },
     Step {
-        name: "cluster-and-seeds",
+        name: "seeds",
+        script:
+            "build integration
+                 $TARGET/integration/tidegate-sim --world nodes --seeds 0..50 --seconds 60 --jobs 2",
+        requires: &[],
+    },
+    Step {
+        name: "cluster",
         // Each test runs five processes that mostly wait, so use more threads than cores.
-        script: "cargo test --workspace --tests -- --ignored --test-threads=4 \
-                 --skip release:: --skip privileged::",
+        script: "build integration
+                 cargo test --workspace --tests --quiet -- --ignored --test-threads=4 \
+                   --skip release:: --skip privileged::",
         requires: &[],
     },
     Step {
         name: "disk-faults",
-        script: "cargo test --workspace --test cluster -- --ignored --test-threads=2 \
-                 --skip release:: privileged::",
+        script: "build integration
+                 cargo test --workspace --test cluster -- --ignored --test-threads=4 \
+                   --skip release:: privileged::",
         requires: &[LOOP_DEVICES],
     },
     Step {
         name: "python",
-        script: "cargo test --workspace --no-run --quiet
-                 cd tests/python
-                 TIDEGATE=$TARGET/debug/tidegate pytest -n 3 --dist loadfile",
+        script: "build integration; cd tests/python; pytest -n 3 --dist loadfile --durations 10",
         requires: &[TEST_TOOLS],
     },
 ];
@@ -100,30 +108,21 @@ pub(crate) const RELEASE: &[Step] = &[
     },
     Step {
         name: "python",
-        script: "cargo build --release --workspace
-                 cd tests/python
-                 TIDEGATE=$TARGET/release/tidegate pytest -s release",
+        script: "build release; cd tests/python; pytest -s release",
         requires: &[TEST_TOOLS],
     },
     Step {
         name: "terraform",
-        script: "cargo build --release --workspace
-                 TIDEGATE=$TARGET/release/tidegate tests/terraform/all",
+        script: "build release; tests/terraform/all",
         requires: &[
             TEST_TOOLS,
             Requirement { description: "Terraform", probe: "terraform version" },
         ],
     },
-    Step {
-        name: "auditors",
-        script: "cargo build --release --workspace
-                 TIDEGATE=$TARGET/release/tidegate tests/auditors/run",
-        requires: &[TEST_TOOLS],
-    },
+    Step { name: "auditors", script: "build release; tests/auditors/run", requires: &[TEST_TOOLS] },
     Step {
         name: "audit-log-tools",
-        script: "cargo build --release --workspace
-                 TIDEGATE=$TARGET/release/tidegate tests/auditors/run trail",
+        script: "build release; tests/auditors/run trail",
         requires: &[
             TEST_TOOLS,
             Requirement {

@@ -42,14 +42,6 @@ fn seeds_keep_the_promises() {
 }
 
 #[test]
-#[ignore = "integration tier"]
-fn fifty_seeds_satisfy_the_consistency_guarantees() {
-    let [output] =
-        side_by_side([&["--world", "nodes", "--seeds", "0..50", "--seconds", "60", "--jobs", "2"]]);
-    assert!(output.status.success(), "{}", text(&output));
-}
-
-#[test]
 fn mistakes_of_operators_lose_nothing_or_are_named() {
     let of = |scenario, seeds| ["--shrink", "0", "--scenario", scenario, "--seeds", seeds];
     // In seed 6 a leader that was cut off meets followers that have forgotten.
