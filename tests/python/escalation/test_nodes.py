@@ -105,7 +105,7 @@ def test_evicted_node_cannot_forge_records_of_other_nodes(env):
         return {bytes(position.origin): position.sequence for position in response.positions}
 
     def position_of_n2():
-        known = positions(n1.ComeBack(messages.ComeBackRequest(node=5, learns=True), timeout=90))
+        known = positions(n1.ComeBack(messages.ComeBackRequest(node=5), timeout=90))
         prefix = b"\x01" + struct.pack(">Q", 2)
         return next((item for item in known.items() if item[0].startswith(prefix)), None)
 
@@ -116,7 +116,7 @@ def test_evicted_node_cannot_forge_records_of_other_nodes(env):
     writer, upto = wait_until(position_of_n2, "n1 has a record that n2 wrote")
     frame = field(1, writer) + field(2, upto) + field(3, upto + 1_000)
     forged = messages.ComeBackRequest(
-        node=5, learns=True, frames=[field(1, 1) + field(2, frame) + field(3, 1)]
+        node=5, frames=[field(1, 1) + field(2, frame) + field(3, 1)]
     )
     env.root.call_ok("MembershipService/EvictNode", id=5)
     # ComeBack returns only once the frames that it accepted are merged.
