@@ -512,6 +512,10 @@ impl NodeConfig {
             return refuse("links", "only a cluster in development mode has them");
         }
         if let Some(founding) = &self.founding {
+            if version == TEST_VERSION && !founding.development {
+                let why = "the test-only version requires development mode: remove the setting";
+                return refuse("raft.apply_version_max", why);
+            }
             if !founding.groups.is_power_of_two() || founding.groups > 1_024 {
                 return refuse("founding.groups", "a power of two up to 1024 is needed");
             }

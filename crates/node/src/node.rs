@@ -246,7 +246,8 @@ impl Node {
             config.founding = None;
         }
         let (view, digests) = load(&store, cluster_key.digest_key())?;
-        let max = config.raft.apply_version_max;
+        let max =
+            upgrade::supported_version(config.raft.apply_version_max, Core::development(&view));
         if let Some((group, version)) = upgrade::beyond(&view, max) {
             return Err(StartError::Version { group, version, max });
         }

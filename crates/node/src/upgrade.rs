@@ -34,9 +34,9 @@ pub(crate) fn beyond(view: &View, max: u32) -> Option<(GroupId, u32)> {
     groups.map(|group| (group, version_of(view, group))).find(|(_, version)| *version > max)
 }
 
-/// Returns the highest version that a node announces. The test-only version needs both an explicit
-/// setting and a cluster in development mode.
-fn supported_version(configured: u32, development: bool) -> u32 {
+/// Returns the highest version that a node announces and starts with. The test-only version needs
+/// both an explicit setting and a cluster in development mode.
+pub(crate) fn supported_version(configured: u32, development: bool) -> u32 {
     if development { configured } else { configured.min(APPLY_VERSION) }
 }
 

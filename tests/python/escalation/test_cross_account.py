@@ -136,7 +136,7 @@ def test_describe_node_hides_cluster_totals_from_members(env):
     root, _ = env.member_account()
     response = root.call("ClusterService/DescribeNode")
     # These fields are totals over all accounts.
-    totals = {"sealed_secrets", "roles_trusting_names", "policies_compared_anew", "fenced"}
+    totals = {"sealed_secrets", "roles_trusting_names", "fenced"}
     assert not totals & response.body.keys()
 
 

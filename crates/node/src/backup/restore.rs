@@ -12,7 +12,9 @@ use tidegate_model::{
     record::{AccountPlacement, Cluster, Placement},
 };
 use tidegate_replica::{Clock, Dot, GroupId, NodeId, Record, Stamp};
-use tidegate_store::{Committer, Engine, NodeStore, SledEngine, StoreError, Tree};
+use tidegate_store::{
+    Committer, Engine, NodeStore, SledEngine, StoreError, Tree, check_data_directory,
+};
 
 use super::{Backup, BackupError, Image};
 use crate::{
@@ -172,6 +174,10 @@ pub async fn restore(config: &NodeConfig, from: impl Read) -> Result<Backup, Res
     let mut id = [0; 16];
     platform.entropy(&mut id);
     let id = hex::encode(id);
+    // Otherwise the restore would succeed, and the node would then refuse to start.
+    if let Some(audit) = config.audit.directory_of(config.node) {
+        check_data_directory(&audit)?;
+    }
     // With a committer in this thread the store is closed where it is dropped.
     let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, config.store.options())?);
     let store = NodeStore::open(Arc::clone(&engine), Committer::inline(engine))?;
