@@ -115,9 +115,7 @@ def test_evicted_node_cannot_forge_records_of_other_nodes(env):
     )
     writer, upto = wait_until(position_of_n2, "n1 has a record that n2 wrote")
     frame = field(1, writer) + field(2, upto) + field(3, upto + 1_000)
-    forged = messages.ComeBackRequest(
-        node=5, frames=[field(1, 1) + field(2, frame) + field(3, 1)]
-    )
+    forged = messages.ComeBackRequest(node=5, frames=[field(1, 1) + field(2, frame) + field(3, 1)])
     env.root.call_ok("MembershipService/EvictNode", id=5)
     # ComeBack returns only once the frames that it accepted are merged.
     response = n1.ComeBack(forged, timeout=90)

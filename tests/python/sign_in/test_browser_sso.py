@@ -76,7 +76,7 @@ def test_saml(cluster, window, spawn):
     choose_provider(window, "okta")
     window.expect_heading("Choose a role", "roles")
     form = window.hidden_fields() | {"role": f"arn:aws:iam::{ACCOUNT}:role/reader"}
-    assert "has not redirect" in Browser(cluster, "n4").send("/signin" + path, form).text
+    assert "has not asked" in Browser(cluster, "n4").send("/signin" + path, form).text
     assert (
         window.http_client()
         .send("/signin" + path, form | {"role": form["role"].replace("reader", "withheld")})
@@ -174,7 +174,7 @@ def test_oidc(cluster, window, spawn):
     assert "no role of this account trusts you" in page.text, page
     create_roles(cluster, arn, action, "staff")
     callback = authorized()
-    assert "has not redirect" in Browser(cluster, "n4").send(callback).text
+    assert "has not asked" in Browser(cluster, "n4").send(callback).text
     window.page.goto(cluster.console_url("n4") + callback)
     window.expect_heading("You are")
     assert window.http_client().send(callback).status == 403
