@@ -319,6 +319,53 @@ fn lints(sources: &[Source]) -> Vec<String> {
     loose.map(|s| format!("{}: it does not take the workspace's lints", s.path.display())).collect()
 }
 
+/// Returns whether a file contains a `#[test]` or `#[tokio::test]` function.
+fn has_unit_test(text: &str) -> bool {
+    text.lines().map(str::trim).any(|line| line == "#[test]" || line.starts_with("#[tokio::test"))
+}
+
+/// Returns whether a file's doc comments contain a fenced block that rustdoc would compile.
+fn has_doctest(text: &str) -> bool {
+    let docs = text
+        .lines()
+        .map(str::trim)
+        .filter_map(|line| line.strip_prefix("///").or(line.strip_prefix("//!")));
+    // Every second fence closes a block.
+    let mut tags = docs.filter_map(|line| line.trim().strip_prefix("```")).step_by(2);
+    let rust_tags = ["rust", "no_run", "should_panic", "compile_fail"];
+    tags.any(|tag| tag.is_empty() || rust_tags.iter().any(|known| tag.starts_with(known)))
+}
+
+/// Reports tests that never run because their target sets `test = false` or `doctest = false`.
+fn disabled_tests(sources: &[Source]) -> Vec<String> {
+    let mut broken = Vec::new();
+    for manifest in sources.iter().filter(|s| s.path.ends_with("Cargo.toml")) {
+        for section in manifest.text.split("\n[") {
+            let path = section.lines().find_map(|l| l.strip_prefix("path = \"")?.strip_suffix('"'));
+            let scope = match path.map(Path::new) {
+                _ if section.starts_with("lib]") => Path::new("src"),
+                // A binary owns its folder, unless it shares `src` with the library.
+                Some(path) => {
+                    path.parent().filter(|folder| !folder.ends_with("src")).unwrap_or(path)
+                }
+                None => continue,
+            };
+            let scope = manifest.path.with_file_name(scope);
+            for source in rust(sources).filter(|s| s.path.starts_with(&scope)) {
+                let disables = |key: &str| section.contains(&format!("\n{key} = false"));
+                let path = source.path.display();
+                if disables("test") && has_unit_test(&source.text) {
+                    broken.push(format!("{path}: tests never run; remove `test = false`"));
+                }
+                if disables("doctest") && has_doctest(&source.text) {
+                    broken.push(format!("{path}: examples never run; remove `doctest = false`"));
+                }
+            }
+        }
+    }
+    broken
+}
+
 /// Everything that breaks a convention, a line each.
 fn broken(root: &Path) -> io::Result<Vec<String>> {
     let sources = sources(root)?;
@@ -333,6 +380,7 @@ fn broken(root: &Path) -> io::Result<Vec<String>> {
     all.extend(limited(&sources));
     all.extend(believed(&sources));
     all.extend(lints(&sources));
+    all.extend(disabled_tests(&sources));
     Ok(all)
 }
 

@@ -78,3 +78,23 @@ fn a_metric_and_a_setting_without_a_word_are_seen() {
     assert_eq!(found.len(), 2, "{found:?}");
     assert!(found[0].contains("tidegate_new") && found[1].contains("`fresh`"), "{found:?}");
 }
+
+#[test]
+fn tests_in_a_target_that_disables_them_are_reported() {
+    let manifest = "[package]\n[lib]\ndoctest = false\n\
+                    [[bin]]\npath = \"src/main.rs\"\ntest = false\n";
+    let tree = [
+        source("a/Cargo.toml", manifest),
+        source("a/src/lib.rs", "//! ```text\n//! a diagram\n//! ```\n#[test]\nfn runs() {}"),
+        source("a/src/example.rs", "/// ```\n/// run();\n/// ```"),
+        source("a/src/main.rs", "#[tokio::test]\nasync fn never_runs() {}"),
+        source("b/src/lib.rs", "/// ```\n/// run();\n/// ```"),
+    ];
+    assert_eq!(
+        disabled_tests(&tree),
+        [
+            "a/src/example.rs: examples never run; remove `doctest = false`",
+            "a/src/main.rs: tests never run; remove `test = false`",
+        ]
+    );
+}
