@@ -4,7 +4,7 @@ use std::{fmt::Debug, hash::Hash, io};
 
 use stateright::{Checker, HasDiscoveries, Model, report::WriteReporter};
 
-/// Cores that a search takes: the gate's machine has two.
+/// Threads per search. The CI machine has two cores.
 const THREADS: usize = 2;
 
 /// Looks at every state; all properties must hold, and what must happen sometimes must happen. Gives the number of states.

@@ -1,4 +1,5 @@
-//! The pure world as the gate runs it: seeds keep what must hold, every fault and every invariant has its turn, and a seed is a run.
+//! The pure world: invariants hold, every fault and invariant is exercised, and a seed determines
+//! its run.
 
 use std::process::Command;
 
@@ -7,7 +8,7 @@ use tidegate_sim::pure::{
     run::{Settings, run},
 };
 
-/// Seeds of the gate. Enough for every kind of fault to strike and for every invariant to be looked at, which is asserted.
+/// Enough seeds to inject every kind of fault and check every invariant, which is asserted.
 const SEEDS: u64 = 120;
 
 /// Seeds that once broke something. 96 and 191: a question that came twice was answered twice, of different states, and pages of both
