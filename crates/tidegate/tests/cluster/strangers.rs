@@ -31,7 +31,7 @@ use tonic::{
 };
 use tonic_health::pb::{HealthCheckRequest, health_client::HealthClient};
 
-use crate::harness::{Cluster, Endpoint, TIMEOUT, create, eventually, setup};
+use crate::harness::{Cluster, TIMEOUT, create, eventually, setup};
 
 /// The peer door of a node, opened with another node's certificate.
 pub(crate) async fn as_node(
