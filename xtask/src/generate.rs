@@ -9,7 +9,7 @@ const WRITE: &str = "TIDEGATE_GENERATE";
 /// dependency of tests alone, and the other commands of this tool start without it.
 pub(crate) fn generate(root: &Path) -> bool {
     let status = Command::new("cargo")
-        .args(["test", "--quiet", "--package", "xtask", "--test", "protocol"])
+        .args(["test", "--quiet", "--workspace", "--test", "protocol"])
         .env(WRITE, "1")
         .current_dir(root)
         .status();

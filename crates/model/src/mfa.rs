@@ -9,7 +9,7 @@ use core::ops::RangeInclusive;
 use prost::Message;
 
 use crate::{
-    AccountState, Command, EntityKind, ResourceKind,
+    AccountState, ResourceKind,
     resource::{Body, Resource},
 };
 
@@ -206,23 +206,6 @@ impl AccountState {
         let user = user.to_ascii_lowercase();
         self.mfa_devices().filter(move |(_, d)| d.user.as_deref() == Some(user.as_str()))
     }
-}
-
-/// The permissions that one of this module's commands needs. The use of an own code needs none: [`crate::apply`] looks at whose it is.
-pub(crate) fn permissions(command: &Command, account: &AccountState) -> Vec<(String, String)> {
-    let (action, user) = match command {
-        Command::EnableMfaDevice(c) => ("EnableMFADevice", &c.user),
-        Command::ResyncMfaDevice(c) => ("ResyncMFADevice", &c.user),
-        Command::DeactivateMfaDevice(c) => ("DeactivateMFADevice", &c.user),
-        Command::ChangePassword(c) => ("ChangePassword", &c.user),
-        _ => return Vec::new(),
-    };
-    let arn = match account.user(user) {
-        Some(user) => account.arn(EntityKind::User, &user.value.path, &user.value.name),
-        None if user.is_empty() => account.root_arn(),
-        None => account.arn(EntityKind::User, "/", user),
-    };
-    vec![(format!("iam:{action}"), arn)]
 }
 
 #[cfg(test)]

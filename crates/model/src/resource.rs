@@ -8,7 +8,7 @@ mod password;
 
 use prost::{Message, Oneof};
 
-use crate::{AccountState, Command, Quota, mfa::MfaDevice, record::Tag, sign_in};
+use crate::{AccountState, Quota, mfa::MfaDevice, record::Tag, sign_in};
 
 pub use held::{
     AccessReport, AccountProperties, CredentialReport, ReportKind, RoleDeletion, ServerCertificate,
@@ -512,74 +512,5 @@ pub(crate) fn action_of(kind: ResourceKind, change: &Change) -> &'static str {
         (ResourceKind::MfaDevice, Change::Create(_)) => "CreateVirtualMFADevice",
         (ResourceKind::MfaDevice, _) => "DeleteVirtualMFADevice",
         (kind, change) => held::action(kind, change),
-    }
-}
-
-fn of_change(c: &ChangeResource, account: &AccountState) -> Option<Vec<(String, String)>> {
-    let (kind, change) = (ResourceKind::from_number(c.kind)?, c.change.as_ref()?);
-    if let Some(all) = held::permissions(c, kind, change, account) {
-        return Some(all);
-    }
-    let path = match change {
-        Change::Create(new) => new.path.clone(),
-        _ => account.resource(kind, &c.name).map(|r| r.value.path.clone()).unwrap_or_default(),
-    };
-    let needed = action_of(kind, change);
-    let needed = if needed.contains(':') { needed.to_owned() } else { format!("iam:{needed}") };
-    let mut all = vec![(needed, kind.arn(account, &path, &c.name))];
-    if let Change::Create(new) = change {
-        all.extend(instance::pass_role(account, new));
-    }
-    if let (ResourceKind::InstanceProfile, Change::Add(role)) = (kind, change) {
-        let path = account.role(role).map_or("/", |r| r.value.path.as_str());
-        all.push(("iam:PassRole".to_owned(), account.arn(crate::EntityKind::Role, path, role)));
-    }
-    Some(all)
-}
-
-fn of_tags(c: &ChangeTags, account: &AccountState) -> Option<Vec<(String, String)>> {
-    use crate::EntityKind::{Role, User};
-    let (word, arn) = match c.kind {
-        1 => {
-            let path = account.user(&c.name).map_or("/", |u| u.value.path.as_str());
-            ("User", account.arn(User, path, &c.name))
-        }
-        3 => {
-            let path = account.role(&c.name).map_or("/", |r| r.value.path.as_str());
-            ("Role", account.arn(Role, path, &c.name))
-        }
-        4 => ("Policy", c.name.clone()),
-        other => {
-            let kind = ResourceKind::from_number(other.checked_sub(100)?)?;
-            let word = match kind {
-                ResourceKind::InstanceProfile => "InstanceProfile",
-                ResourceKind::OidcProvider => "OpenIDConnectProvider",
-                ResourceKind::SamlProvider => "SAMLProvider",
-                ResourceKind::ServerCertificate => "ServerCertificate",
-                ResourceKind::MfaDevice => "MFADevice",
-                _ => return None,
-            };
-            let path = account.resource(kind, &c.name).map(|r| r.value.path.clone());
-            (word, kind.arn(account, &path.unwrap_or_default(), &c.name))
-        }
-    };
-    let verb = if c.put.is_empty() { "Untag" } else { "Tag" };
-    Some(vec![(format!("iam:{verb}{word}"), arn)])
-}
-
-/// The permissions that one of this module's commands needs; none where it is no command that can be done.
-pub(crate) fn permissions(command: &Command, account: &AccountState) -> Vec<(String, String)> {
-    match command {
-        Command::ChangeResource(c) => of_change(c, account).unwrap_or_default(),
-        Command::ChangeTags(c) => of_tags(c, account).unwrap_or_default(),
-        Command::UpdateGroup(c) => {
-            let path = account.group(&c.name).map_or("/", |g| g.value.path.as_str());
-            let arn = |path: &str, name: &str| account.arn(crate::EntityKind::Group, path, name);
-            let old = ("iam:UpdateGroup".to_owned(), arn(path, &c.name));
-            let path = if c.new_path.is_empty() { path } else { &c.new_path };
-            let name = if c.new_name.is_empty() { &c.name } else { &c.new_name };
-            vec![old, ("iam:UpdateGroup".to_owned(), arn(path, name))]
-        }
-        _ => Vec::new(),
     }
 }

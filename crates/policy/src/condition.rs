@@ -2,7 +2,6 @@
 
 use crate::{
     Operator, Request, base64,
-    catalogue::condition_key,
     deliberate::{Bug, bug},
     document::ConditionEntry,
     key::{Key, Values},

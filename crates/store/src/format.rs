@@ -1,6 +1,6 @@
 //! The `FORMAT` file of a data directory.
 //!
-//! Opening sled or SQLite writes to their files, so the format is recorded outside them and checked
+//! Opening either database writes to its files, so the format is recorded separately and checked
 //! first. The file is durable before any data is written: a directory with data but no such file
 //! is from an unreleased build, never from an interrupted first start.
 

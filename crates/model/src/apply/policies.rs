@@ -63,7 +63,7 @@ impl Step<'_> {
         })
     }
 
-    fn check_managed(&self, text: &str) -> Result<(), Rejection> {
+    fn check_managed(text: &str) -> Result<(), Rejection> {
         let max = MANAGED_POLICY_MAX;
         let too_long = || Rejection::limit("PolicySize", max);
         validate::document(text, PolicyKind::Identity, max, too_long).map(|_| ())
@@ -74,7 +74,7 @@ impl Step<'_> {
         let path = validate::path(&c.path)?;
         validate::description(&c.description)?;
         validate::tags(&c.tags)?;
-        self.check_managed(&c.document)?;
+        Self::check_managed(&c.document)?;
         if self.account.policies.contains_key(lower.as_str()) {
             let message = format!(
                 "A policy called {} already exists. Duplicate names are not allowed.",
@@ -102,7 +102,7 @@ impl Step<'_> {
 
     pub(crate) fn create_policy_version(&mut self, c: &CreatePolicyVersion) -> Answer {
         let policy = self.policy(&c.arn)?;
-        self.check_managed(&c.document)?;
+        Self::check_managed(&c.document)?;
         if policy.versions.len() >= VERSIONS_MAX {
             let message = format!(
                 "A managed policy can have up to {VERSIONS_MAX} versions. Before you create a new version, you must delete an existing version."

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use prost::Message;
 
-use super::{Body, Change, ChangeResource, ResourceKind};
+use super::{Body, Change, ResourceKind};
 use crate::{AccountState, EntityKind};
 
 macro_rules! messages {
@@ -186,35 +186,5 @@ pub(super) fn action(kind: ResourceKind, change: &Change) -> &'static str {
         (ResourceKind::CredentialReport, Change::Update(_)) => "GenerateCredentialReport",
         (ResourceKind::TokenPreferences, Change::Update(_)) => "SetSecurityTokenServicePreferences",
         _ => "",
-    }
-}
-
-/// The permissions that a change of one of these needs where the general rule does not say it; `None`: it does.
-pub(super) fn permissions(
-    c: &ChangeResource,
-    kind: ResourceKind,
-    change: &Change,
-    account: &AccountState,
-) -> Option<Vec<(String, String)>> {
-    let one = |arn: String| (format!("iam:{}", super::action_of(kind, change)), arn);
-    match (kind, change) {
-        (ResourceKind::AccessReport, Change::Create(new)) => match &new.body {
-            Some(Body::AccessReport(r)) if r.kind != ReportKind::Organization as u32 => {
-                Some(vec![one(r.subject.clone())])
-            }
-            _ => None,
-        },
-        (ResourceKind::ServerCertificate, Change::Update(new)) => {
-            let old = account.resource(kind, &c.name);
-            let path = old.map(|r| r.value.path.clone()).unwrap_or_default();
-            let name = if new.name.is_empty() { &c.name } else { &new.name };
-            let new_path = if new.path.is_empty() { &path } else { &new.path };
-            Some(vec![
-                one(kind.arn(account, &path, &c.name)),
-                one(kind.arn(account, new_path, name)),
-            ])
-        }
-        _ if super::action_of(kind, change).is_empty() => Some(Vec::new()),
-        _ => None,
     }
 }

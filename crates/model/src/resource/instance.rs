@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tidegate_policy::{Action, Context, PolicySet, Principal, Request, authorize};
 
-use super::{Body, Instance, Resource, ResourceKind};
+use super::{Body, Instance, ResourceKind};
 use crate::{AccountState, EntityKind, record::Role, state::Entity};
 
 /// The service in whose name instances are given roles, as trust policies and `iam:PassedToService` have it.
@@ -67,11 +67,4 @@ pub fn trusts_service(
     let principal = Principal::service(service);
     let arn = account.arn(EntityKind::Role, &role.path, &role.name);
     authorize(&policies, &Request::new(&principal, &action, &arn, &context)).is_allowed()
-}
-
-/// Besides registering an instance, its role is passed to it. A role that is not there is refused when the command is applied.
-pub(super) fn pass_role(account: &AccountState, new: &Resource) -> Option<(String, String)> {
-    let Some(Body::Instance(instance)) = &new.body else { return None };
-    let role = &role_of_instance(account, instance)?.value;
-    Some(("iam:PassRole".to_owned(), account.arn(EntityKind::Role, &role.path, &role.name)))
 }

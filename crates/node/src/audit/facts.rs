@@ -69,8 +69,8 @@ pub(super) fn identity(caller: &Caller) -> Identity {
     let provider = reference.federation.as_ref().map_or("", |federation| &federation.provider);
     Identity {
         kind: kind.to_owned(),
-        principal_id: principal.user_id.clone(),
-        arn: principal.arn.clone(),
+        principal_id: principal.user_id.to_string(),
+        arn: principal.arn.to_string(),
         account: reference.account,
         access_key: reference.access_key.clone(),
         name: name.to_owned(),

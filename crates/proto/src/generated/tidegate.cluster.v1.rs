@@ -348,9 +348,6 @@ pub struct DescribeNodeResponse {
     /// Groups in which it shall vote, and does not yet: it still learns them.
     #[prost(uint32, repeated, tag = "191")]
     pub learning: ::prost::alloc::vec::Vec<u32>,
-    /// Policies that may decide otherwise since apply version 5, at most 100, each by its ARN or by account, entity and name.
-    #[prost(string, repeated, tag = "192")]
-    pub policies_compared_anew: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Groups that have two histories, and take no writes.
     #[prost(message, repeated, tag = "193")]
     pub forks: ::prost::alloc::vec::Vec<Fork>,
@@ -384,7 +381,7 @@ pub struct Branch {
 /// Secrets that are sealed under one key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SealedSecrets {
-    /// Id of the sealing key; empty: a key that they do not name, the cluster's or an older build's.
+    /// Id of the sealing key; empty: the secrets do not name their key.
     #[prost(string, tag = "1")]
     pub sealing_key: ::prost::alloc::string::String,
     /// How many they are.

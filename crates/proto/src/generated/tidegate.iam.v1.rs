@@ -58,7 +58,7 @@ pub struct User {
     /// For optimistic locking.
     #[prost(string, tag = "8")]
     pub etag: ::prost::alloc::string::String,
-    /// Who made it: a unique id, of a session with its name behind a colon, or the account's number for its root user. Empty: not known.
+    /// Who made it: a unique id, of a session with its name behind a colon, or the account's number for its root user.
     #[prost(string, tag = "180")]
     pub created_by: ::prost::alloc::string::String,
 }

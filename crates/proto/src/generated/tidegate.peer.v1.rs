@@ -380,9 +380,6 @@ pub struct ComeBackRequest {
     /// The caller has nothing any more, and takes part again.
     #[prost(bool, tag = "3")]
     pub readmit: bool,
-    /// The caller believes of the directory what the nodes of its settings say until it knows it, whoever speaks there by now.
-    #[prost(bool, tag = "4")]
-    pub learns: bool,
 }
 /// How the caller stands, confirmed by a quorum of the directory.
 #[derive(Clone, PartialEq, ::prost::Message)]
