@@ -13,7 +13,6 @@ use std::{
 };
 
 use tidegate_client::{Client, Credentials};
-use tidegate_proto::cluster::v1::DescribeClusterRequest;
 use tidegate_proto::iam::v1::{
     CreateAccessKeyRequest, CreateUserRequest, PutUserPolicyRequest,
     iam_service_client::IamServiceClient,

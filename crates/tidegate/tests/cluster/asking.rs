@@ -21,8 +21,8 @@ use tonic::{Code, Request};
 use crate::{
     cut_off::cut,
     harness::{
-        CREATE_USER, Cluster, NODES, TIMEOUT, create, create_user, eventually, rejection, retry,
-        send, setup, user,
+        CREATE_USER, Cluster, NODES, TIMEOUT, call, create, create_user, eventually, rejection,
+        retry, send, setup, user,
     },
     strangers::as_node,
 };

@@ -21,7 +21,7 @@ use tonic::Code;
 use crate::{
     harness::{
         CREATE_USER, Cluster, authorize, call, create_user, eventually, question, rejection, retry,
-        set_policy, setup, users,
+        set_policy, setup, user, users,
     },
     strangers::as_node,
 };
