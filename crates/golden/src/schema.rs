@@ -108,7 +108,9 @@ impl Schema {
 
     /// Messages that together have every field: the first one as many as one can have, the others the variants that it left out.
     pub(crate) fn samples(&self, rewrite: Rewrite) -> Vec<Vec<u8>> {
-        self.samples_at(rewrite, &mut Vec::new())
+        // A variant's sample lacks the `required` fields next to it, which encoding adds.
+        let samples = self.samples_at(rewrite, &mut Vec::new());
+        samples.into_iter().map(|sample| rewrite(&sample).unwrap_or(sample)).collect()
     }
 
     fn samples_at(&self, rewrite: Rewrite, path: &mut Vec<u32>) -> Vec<Vec<u8>> {

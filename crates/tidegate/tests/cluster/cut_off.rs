@@ -151,7 +151,6 @@ async fn a_node_that_joins_fills_itself_and_counts() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "integration tier"]
-#[expect(clippy::too_many_lines, reason = "one story of a key and a right that go")]
 async fn a_stream_ends_when_its_caller_loses_his_key_and_a_watch_with_his_right() {
     let cluster = Cluster::running().await;
     let home = cluster.client(1).await;
