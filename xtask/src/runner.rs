@@ -11,11 +11,12 @@ use std::{
 
 /// Shell functions that every step can call.
 ///
-/// `build PROFILE` builds `tidegate` and the simulator, and makes the tests use that `tidegate`.
+/// `build PROFILE` builds `tidegate` and the simulator, and makes the tests use those builds.
 const PRELUDE: &str = r#"
     build() {
       cargo build --quiet --workspace --bin tidegate --bin tidegate-sim --profile "$1"
       export TIDEGATE=$TARGET/$1/tidegate TIDEGATE_PROGRAM=$TARGET/$1/tidegate
+      export TIDEGATE_SIM=$TARGET/$1/tidegate-sim
     }
 "#;
 

@@ -47,9 +47,8 @@ pub(crate) const INTEGRATION: &[Step] = &[
     Step { name: "build", script: "build integration", requires: &[] },
     Step {
         name: "seeds",
-        script:
-            "build integration
-                 $TARGET/integration/tidegate-sim --world nodes --seeds 0..50 --seconds 60 --jobs 2",
+        script: "build integration
+                 $TIDEGATE_SIM --world nodes --seeds 0..50 --seconds 60 --jobs 2",
         requires: &[],
     },
     Step {

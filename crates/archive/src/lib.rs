@@ -186,9 +186,10 @@ fn blocks_of_account(
 impl Archive {
     /// Opens the file, or makes it. Without `fsync` a power cut may lose or damage it.
     pub fn open(file: &Path, fsync: bool) -> Result<Self> {
-        let writer = Connection::open(file)?;
-        writer.pragma_update(None, "synchronous", if fsync { "FULL" } else { "OFF" })?;
-        let archive = Self::over(writer)?;
+        // The schema check comes first: any other statement would create a write-ahead log.
+        let archive = Self::over(Connection::open(file)?)?;
+        let synchronous = if fsync { "FULL" } else { "OFF" };
+        archive.writer.lock().pragma_update(None, "synchronous", synchronous)?;
         Ok(Self { reader: Some(Mutex::new(Connection::open(file)?)), ..archive })
     }
 

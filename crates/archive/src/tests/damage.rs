@@ -68,15 +68,16 @@ fn damaged_summary_progress_is_not_trusted() {
 
 #[test]
 fn checksum_covers_the_key() {
-    let moved =
-        ["terms SET row = row + 99", "ids SET row = row + 99", "lists SET first = first - 1"];
-    check(0, moved.map(|change| format!("UPDATE {change}")));
-    let copied = [("summaries", "postings"), ("runs", "items")].map(|(table, column)| {
+    // Each row stays where queries find it. One that moves out of their reach goes unnoticed: see
+    // the consequences in ADR 144.
+    let copy = |table: &str, column: &str| {
         format!(
             "UPDATE {table} SET ({column}, checksum) = (SELECT {column}, checksum FROM {table})"
         )
-    });
-    check(usize::MAX, copied);
+    };
+    let moved = "UPDATE lists SET first = first - 1".to_owned();
+    check(0, [copy("terms", "places"), copy("ids", "items"), moved]);
+    check(usize::MAX, [copy("summaries", "postings"), copy("runs", "items")]);
 }
 
 #[test]

@@ -1,7 +1,7 @@
 //! Who may contain whom, and that whoever is contained gets no further by any door.
 
 use prost::Message;
-use tidegate_authn::{ClusterKey, Presented, Secret, SigningKey, SigningKeyCache, amz_date, sign};
+use tidegate_authn::{Presented, Secret, SigningKey, SigningKeyCache, amz_date, sign};
 use tidegate_model::{
     CallerRef, GroupState, Key,
     command::caller_kind,
@@ -16,7 +16,10 @@ use tidegate_policy::{Context, Effect};
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
 use super::*;
-use crate::{AssumeRole, Insight, Question, assume_role, authenticate, check_standing, decide};
+use crate::{
+    AssumeRole, Insight, Question, assume_role, authenticate, check_standing, decide,
+    sts::tests::key as cluster_key,
+};
 
 pub(crate) const ACCOUNT: u64 = 123_456_789_012;
 const OPERATOR: u64 = 1;
@@ -29,10 +32,6 @@ const ROLE: &str = "arn:aws:iam::123456789012:role/worker";
 const ALL: &str =
     r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
 const TRUST: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"123456789012"},"Action":"sts:AssumeRole"}}"#;
-
-fn cluster_key() -> ClusterKey {
-    ClusterKey::new(1, &[7; 32]).unwrap()
-}
 
 /// The key of a user; empty name: of the root user.
 fn key_id(account: u64, user: &str) -> String {

@@ -23,7 +23,7 @@ fn record(key: &Key, value: &impl Message, group: GroupId) -> Record {
 
 /// An account with one role, which lasts two hours at most.
 fn view(trust: &str) -> View {
-    let mut view = View::default();
+    let mut view = crate::sts::tests::view_with_voter();
     let placement = AccountPlacement {
         account: ACCOUNT,
         group: 1,

@@ -4,7 +4,7 @@ use tidegate_authn::{ClusterKey, NodeKey};
 use tidegate_model::{
     CallerRef, Command, Envelope, GroupState, Key,
     command::{CreateAccessKey, CreateRole, CreateUser, InitAccount, PutInline},
-    record::{AccessKey, AccountPlacement},
+    record::{AccessKey, AccountPlacement, Placement},
 };
 use tidegate_policy::{AccountId, Value};
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
@@ -30,6 +30,23 @@ pub(crate) fn key() -> ClusterKey {
     ClusterKey::new(1, &[7; 32]).unwrap().issuing_as(1, Arc::new(node_key))
 }
 
+/// Returns a view in which node 1 is the voter of the directory and of Raft group 1.
+pub(crate) fn view_with_voter() -> View {
+    let mut view = View::default();
+    for (sequence, id) in [(1, 0), (2, 1)] {
+        let placement = Placement { group: id, voters: vec![1], ..Placement::default() };
+        let origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
+        let record = Record {
+            key: Key::Placement(id).encode(),
+            value: Some(prost::Message::encode_to_vec(&placement).into()),
+            stamp: Stamp { epoch: 0, revision: sequence },
+            dot: Dot { origin, sequence },
+        };
+        view.directory.absorb(&record).unwrap();
+    }
+    view
+}
+
 fn tag(key: &str, value: &str) -> Tag {
     Tag { key: key.into(), value: value.into() }
 }
@@ -52,7 +69,7 @@ struct Rig {
 impl Rig {
     /// An account with the user `ada`, tagged `team=red`, who may do everything, and the roles `worker` and `next`, tagged `team=blue`.
     fn new() -> Self {
-        let mut rig = Self { view: View::default(), index: 0 };
+        let mut rig = Self { view: view_with_voter(), index: 2 };
         rig.view.groups.insert(1, GroupState::new(GroupId(1)));
         rig.account(ACCOUNT);
         rig.root(Command::CreateUser(CreateUser {
@@ -492,16 +509,14 @@ fn a_role_of_another_account_needs_the_word_of_both_and_remembers_where_its_sess
     let mut rig = Rig::new();
     let trust = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":{"AWS":"arn:aws:iam::123456789012:user/ada"},"Action":"sts:AssumeRole","Condition":{"StringEquals":{"sts:ExternalId":"agreed"}}}}"#;
     rig.account(OTHER);
-    rig.apply(
-        OTHER,
-        Rig::reference(OTHER, caller_kind::ROOT, "ROOT2"),
-        Command::CreateRole(CreateRole {
-            name: "guest".into(),
-            id: "AROAGUEST".into(),
-            trust_policy: trust.into(),
-            ..CreateRole::default()
-        }),
-    );
+    let mut create = Command::CreateRole(CreateRole {
+        name: "guest".into(),
+        id: "AROAGUEST".into(),
+        trust_policy: trust.into(),
+        ..CreateRole::default()
+    });
+    crate::find_principals(&rig.view, AccountId::from_u64(OTHER).unwrap(), &mut create);
+    rig.apply(OTHER, Rig::reference(OTHER, caller_kind::ROOT, "ROOT2"), create);
     let guest = |external_id: &str| AssumeRole {
         role_arn: "arn:aws:iam::210987654321:role/guest".into(),
         session_name: "visit".into(),

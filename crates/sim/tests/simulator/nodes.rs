@@ -6,10 +6,13 @@ use std::process::{Command, Output};
 /// Seeds that once broke a promise. 2: a write that was acknowledged at its second try had the revision of the repetition.
 const REGRESSIONS: [u64; 1] = [2];
 
-/// Each takes a processor for itself: two at once.
+/// Runs the simulator once per argument list, in parallel. `TIDEGATE_SIM` selects another build.
 fn side_by_side<const N: usize>(runs: [&[&str]; N]) -> [Output; N] {
+    let program =
+        std::env::var_os("TIDEGATE_SIM").unwrap_or(env!("CARGO_BIN_EXE_tidegate-sim").into());
     let started = runs.map(|args| {
-        let mut command = Command::new(env!("CARGO_BIN_EXE_tidegate-sim"));
+        println!("cd crates/sim && cargo run --package tidegate-sim -- {}", args.join(" "));
+        let mut command = Command::new(&program);
         command.args(args).stdout(std::process::Stdio::piped()).spawn().unwrap()
     });
     started.map(|child| child.wait_with_output().unwrap())
@@ -42,6 +45,7 @@ fn seeds_keep_the_promises() {
 }
 
 #[test]
+#[ignore = "integration tier"]
 fn mistakes_of_operators_lose_nothing_or_are_named() {
     let of = |scenario, seeds| ["--shrink", "0", "--scenario", scenario, "--seeds", seeds];
     // In seed 6 a leader that was cut off meets followers that have forgotten.
@@ -54,6 +58,7 @@ fn mistakes_of_operators_lose_nothing_or_are_named() {
 }
 
 #[test]
+#[ignore = "integration tier"]
 fn a_hostile_peer_sends_every_message_and_gains_nothing() {
     // In seed 11 a voter gets a new disk while the small group's voter gives it nothing.
     let [output] = side_by_side([&[
@@ -75,6 +80,7 @@ fn a_hostile_peer_sends_every_message_and_gains_nothing() {
 }
 
 #[test]
+#[ignore = "integration tier"]
 fn a_disk_that_lies_about_its_syncs_is_found_out() {
     for seeds in [["30", "50"], ["33", "34"], ["35", "37"]] {
         let of = |seed| ["--here", "--seconds", "20", "--bug", "skip-sync", "--seed", seed];
@@ -93,6 +99,7 @@ fn a_disk_that_lies_about_its_syncs_is_found_out() {
 }
 
 #[test]
+#[ignore = "integration tier"]
 fn no_fault_gives_a_guesser_more_tries() {
     let [output] = side_by_side([&[
         "--shrink",

@@ -1,6 +1,6 @@
 //! What users hold, roles of services, reports, settings, and tags that policies see.
 
-use tidegate_policy::AccountId;
+use tidegate_policy::{AccountId, Context, Value};
 
 use super::*;
 use crate::{
@@ -270,10 +270,11 @@ fn policies_see_the_tags_of_what_a_call_is_about() {
     let found = account(&world);
     let delete = change("site", kind, Change::Delete(true));
     let [need] = &crate::needs::needs(&delete, &found)[..] else { panic!("one permission") };
-    for wanted in ["aws:ResourceTag/team", "iam:ResourceTag/team"] {
-        let value = need.keys().find(|(key, _)| key.eq_ignore_ascii_case(wanted));
-        assert_eq!(value.unwrap().1.as_slice(), ["red"], "{wanted}");
-    }
+    let context = need.context(&Context::default().with("aws:SourceIp", "10.0.0.1"));
+    assert_eq!(context.get("aws:ResourceTag/team").map(Value::as_slice).unwrap(), ["red"]);
+    // Only users and roles also have the `iam:` key.
+    assert!(context.get("iam:ResourceTag/team").is_none());
+    assert!(context.get("aws:SourceIp").is_some());
 }
 
 /// Too many for a test through a client.

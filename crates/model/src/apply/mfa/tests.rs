@@ -291,10 +291,12 @@ fn users_change_their_own_password_where_the_account_lets_them() {
 #[test]
 fn sessions_without_a_code_and_federated_users_change_nothing() {
     let mut world = world();
+    let issued = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap().created();
     let session = |kind, mfa_at| CallerRef {
         kind,
         id: "AIDAada".into(),
         session: "s".into(),
+        issued,
         expires: u64::MAX,
         mfa_at,
         ..user_of("ada")

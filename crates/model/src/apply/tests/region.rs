@@ -174,13 +174,15 @@ fn sessions_are_void_from_the_import_on() {
         issued,
         ..CallerRef::default()
     };
-    world.apply_as(session(1), "", create_user("a")).unwrap();
-    let void = VoidSessions { before: 100, role: "AROAr".into(), issuer: String::new() };
+    let created = world.state.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap().created();
+    world.apply_as(session(created), "", create_user("a")).unwrap();
+    let before = created + 100;
+    let void = VoidSessions { before, role: "AROAr".into(), issuer: String::new() };
     let import = ImportRegion { withdrawn: Vec::new(), quarantines: Vec::new(), voids: vec![void] };
     world.apply_as(system(), "", Command::ImportRegion(import)).unwrap();
-    let refused = world.apply_as(session(1), "", create_user("b"));
+    let refused = world.apply_as(session(created), "", create_user("b"));
     assert_eq!(kind(refused), RejectionKind::SessionVoid);
-    world.apply_as(session(100 + CLOCK_SKEW_MAX_MILLIS), "", create_user("b")).unwrap();
+    world.apply_as(session(before + CLOCK_SKEW_MAX_MILLIS), "", create_user("b")).unwrap();
     world.check_fold();
 }
 
