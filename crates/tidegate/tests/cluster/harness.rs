@@ -14,7 +14,7 @@ use http::uri::PathAndQuery;
 use prost::Message;
 use rustix::process::{Pid, Signal, kill_process};
 use serde::Deserialize;
-use tempfile::TempDir;
+use tempfile::{NamedTempFile, TempDir};
 use tidegate_client::{Client, Credentials, Operation, Retries, reason};
 use tidegate_proto::{
     cluster::v1::{Node, RegisterNodeRequest},
@@ -194,12 +194,14 @@ impl Cluster {
         });
     }
 
-    /// Changes a node's settings.
+    /// Changes a node's settings. Replaces the file atomically: a starting node may be reading it.
     pub(crate) fn configure(&self, node: u64, change: impl FnOnce(&mut toml::Table)) {
         let mut table: toml::Table =
             fs::read_to_string(self.config(node)).unwrap().parse().unwrap();
         change(&mut table);
-        fs::write(self.config(node), table.to_string()).unwrap();
+        let mut file = NamedTempFile::new_in(self.path()).unwrap();
+        file.write_all(table.to_string().as_bytes()).unwrap();
+        file.persist(self.config(node)).unwrap();
     }
 
     pub(crate) fn start(&mut self, node: u64) {
@@ -534,4 +536,10 @@ pub(crate) async fn users_strong(client: &Client) -> BTreeSet<String> {
 pub(crate) async fn status(profile: &Profile, node: u64) -> Option<GetReplicationStatusResponse> {
     let client = profile.connect(node).await?;
     call(&client, STATUS, GetReplicationStatusRequest {}).await.ok()
+}
+
+/// Slows a writer down as it creates more users, so that it stays below the account's quota of
+/// 5,000 users however long the test takes.
+pub(crate) async fn throttle(users_created: usize) {
+    tokio::time::sleep(Duration::from_micros(250) * u32::try_from(users_created).unwrap()).await;
 }

@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use crate::{
     audit::{self, Sessions},
     flood::{self, Flood},
-    harness::{Cluster, NODES, Profile, create, eventually, seed_or, users},
+    harness::{Cluster, NODES, Profile, create, eventually, seed_or, throttle, users},
 };
 
 /// Writers that create users until they are told to stop, each through any node.
@@ -72,6 +72,7 @@ async fn write(
 
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        throttle(n).await;
     }
 }
 

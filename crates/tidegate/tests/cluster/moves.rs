@@ -22,7 +22,7 @@ use tonic::Code;
 
 use crate::harness::{
     Cluster, NODES, Profile, authorize, call, create, create_user, eventually, put_policy,
-    question, setup, status, until, users, users_strong,
+    question, setup, status, throttle, until, users, users_strong,
 };
 
 const MEMBERS: &str = "/tidegate.membership.v1.MembershipService/DescribeMembership";
@@ -81,6 +81,7 @@ async fn write(profile: Profile, writer: usize, load: Arc<Load>) -> Made {
             }
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
+        throttle(made.len()).await;
     }
     made
 }
@@ -94,8 +95,10 @@ async fn toggle(profile: Profile, load: Arc<Load>) {
         let document = format!(
             r#"{{"Version":"2012-10-17","Statement":{{"Effect":"{wanted}","Action":"s3:*","Resource":"*"}}}}"#
         );
+        // One of the nodes may be down.
+        let mut nodes = NODES.into_iter().cycle().skip(turn % NODES.len());
         let done = loop {
-            let Some(client) = profile.connect(NODES[turn % NODES.len()]).await else { continue };
+            let Some(client) = profile.connect(nodes.next().unwrap()).await else { continue };
             match put_policy(&client, "toggled", &document).await {
                 Ok(done) => break done,
                 Err(_) => tokio::time::sleep(Duration::from_millis(20)).await,

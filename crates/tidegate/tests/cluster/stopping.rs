@@ -12,7 +12,7 @@ use std::{
 use tidegate_client::Client;
 
 use crate::{
-    harness::{Cluster, NODES, create, eventually, users},
+    harness::{Cluster, NODES, create, eventually, throttle, users},
     marks,
 };
 
@@ -32,6 +32,7 @@ async fn write(client: Client, progress: Arc<Progress>) -> (BTreeSet<String>, Du
         longest = longest.max(began.elapsed());
         made.insert(name);
         progress.writes.fetch_add(1, Ordering::Relaxed);
+        throttle(made.len()).await;
     }
     (made, longest)
 }

@@ -15,7 +15,7 @@ use tidegate_proto::cluster::v1::{
 use tonic::Code;
 
 use crate::harness::{
-    Cluster, NODES, Profile, call, create, eventually, setup, status, users, users_strong,
+    Cluster, NODES, Profile, call, create, eventually, setup, status, throttle, users, users_strong,
 };
 
 const CHANGE: &str = "/tidegate.cluster.v1.ClusterService/ChangeVoters";
@@ -58,6 +58,7 @@ async fn write(profile: Profile, stop: Arc<AtomicBool>) -> Vec<String> {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
         made.push(name);
+        throttle(made.len()).await;
     }
     made
 }
