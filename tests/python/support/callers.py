@@ -32,6 +32,8 @@ BEARER_OPERATIONS = {
     "WorkloadService/GetRoleCredentials",
 }
 TIMEOUT_SECONDS = 90
+# Streams that send no message until something changes.
+IDLE_STREAMS = {"PropagationService/WatchPropagation"}
 
 
 @dataclasses.dataclass(frozen=True)
@@ -263,7 +265,11 @@ class Caller:
             result = self.connection.start_rpc(
                 operation, iter([request]) if method.client_streaming else request, metadata
             )
-            if method.server_streaming:
+            if operation in IDLE_STREAMS and result.initial_metadata():
+                # A rejected call has only trailers.
+                result.cancel()
+                result = None
+            elif method.server_streaming:
                 # The first message shows that the call is allowed. The rest report progress.
                 stream, result = result, next(result, None)
                 stream.cancel()

@@ -4,6 +4,7 @@ import contextlib
 import json
 import os
 import pathlib
+import re
 import subprocess
 import tempfile
 import threading
@@ -73,13 +74,18 @@ class Cluster(Profile):
         self.tidegate("dev", "--data", self.data, "--base-port", "0", "--write-configs-only")
         super().__init__(self.data / "profile.toml")
 
-    def start(self, settings: str = "", log: str = LOG_FILTER, args=()) -> None:
+    def start(self, settings: str = "", log: str = LOG_FILTER, args=(), values=None) -> None:
         """Runs all nodes in one `tidegate dev` process and waits until they are ready.
 
         `settings` is appended to every node's configuration, and `args` to the command line.
+        `values` maps the names of settings that the configuration already has to new values.
         """
         for config in self.data.glob("n?.toml"):
-            config.write_text(config.read_text() + settings)
+            text = config.read_text()
+            for name, value in (values or {}).items():
+                text, count = re.subn(f"(?m)^{name} = .*", f"{name} = {json.dumps(value)}", text)
+                assert count == 1, f"{config} has {count} settings named {name}"
+            config.write_text(text + settings)
         command = [self.program, "dev", "--data", self.data, "--print-ready", "--log", log, *args]
         with self.log.open("a") as file:
             self.process = subprocess.Popen(command, stdout=subprocess.PIPE, stderr=file, text=True)
