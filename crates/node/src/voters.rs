@@ -26,17 +26,36 @@ const LOOK_EVERY: Duration = Duration::from_millis(500);
 /// How long one step may take before the leader looks again.
 const STEP_MAX: Duration = Duration::from_secs(10);
 
+/// For each Raft group, its last completed membership change and a directory position that
+/// includes the completion.
+#[derive(Debug, Default)]
+struct SettledPositions(BTreeMap<u32, (u64, u64)>);
+
+impl SettledPositions {
+    /// Returns the directory position that a former voter must reach to learn that it was removed,
+    /// or `None` while a change is in progress. `position` is that of the view with `placement`.
+    fn observe(&mut self, placement: &Placement, position: u64) -> Option<u64> {
+        if placement.changes != placement.settled {
+            return None;
+        }
+        let last = self.0.entry(placement.group).or_insert((placement.changes, position));
+        if last.0 != placement.changes {
+            *last = (placement.changes, position);
+        }
+        Some(last.1)
+    }
+}
+
 /// Carries out changes of voters, as long as the node lives.
 pub(crate) async fn run(core: Arc<Core>) {
-    // Of each group the last change that was seen settled, and the position of the directory when it was seen first.
-    let mut settled = BTreeMap::new();
+    let mut settled = SettledPositions::default();
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
         step(&core, &mut settled).await;
     }
 }
 
-async fn step(core: &Core, settled: &mut BTreeMap<u32, (u64, u64)>) {
+async fn step(core: &Core, settled: &mut SettledPositions) {
     let view = core.views.load();
     let directory = view.positions.get(core.origin(GroupId::DIRECTORY));
     let mut steps = Vec::new();
@@ -48,22 +67,16 @@ async fn step(core: &Core, settled: &mut BTreeMap<u32, (u64, u64)>) {
         if core.recoveries.under_way(&view, group.id()).is_some() {
             continue;
         }
-        let last = settled.entry(placement.group).or_insert((placement.changes, directory));
-        if placement.changes == placement.settled && last.0 != placement.changes {
-            *last = (placement.changes, directory);
-        }
-        steps.push(keep(core, group, placement, last.1));
+        steps.push(keep(core, group, placement, settled.observe(placement, directory)));
     }
     // A new voter may learn for long, and holds up no other group.
     futures::future::join_all(steps).await;
 }
 
 /// Keeps the voters of a group that this node leads as the directory says.
-async fn keep(core: &Core, group: Group, placement: &Placement, settled: u64) {
+async fn keep(core: &Core, group: Group, placement: &Placement, settled: Option<u64>) {
     let done = async {
-        if placement.changes != placement.settled {
-            return change(core, &group, placement).await;
-        }
+        let Some(settled) = settled else { return change(core, &group, placement).await };
         restore(core, &group, placement).await?;
         forget(core, &group, placement, settled).await
     };
@@ -145,4 +158,21 @@ async fn forget(
         left.retain(knows);
     }
     if left.is_empty() { Ok(()) } else { group.forget_learners(&left, STEP_MAX).await }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With an earlier position, the leader would stop replicating to the former voter before it
+    /// learns of its removal. It would then ignore gossip for the directory forever.
+    #[test]
+    fn leader_elected_during_a_change_waits_for_the_position_of_its_completion() {
+        let placement = |changes, settled| Placement { changes, settled, ..Placement::default() };
+        let mut positions = SettledPositions::default();
+        assert_eq!(positions.observe(&placement(1, 0), 19), None);
+        assert_eq!(positions.observe(&placement(1, 1), 23), Some(23));
+        assert_eq!(positions.observe(&placement(1, 1), 28), Some(23));
+        assert_eq!(positions.observe(&placement(2, 2), 40), Some(40));
+    }
 }

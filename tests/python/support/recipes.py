@@ -226,6 +226,12 @@ def execute(blocks: list[Block], work: pathlib.Path, tidegate: str, release: boo
         process.wait()
 
 
+def print_logs(folder: pathlib.Path) -> None:
+    """Prints the end of each log that a page has written, for pytest's failure report."""
+    for log in sorted(folder.rglob("*.log")):
+        print(f"end of {log.relative_to(folder)}:\n{log.read_text(errors='replace')[-2000:]}")
+
+
 def run_page(page: str | pathlib.Path, tidegate: str, *, release: bool = False) -> None:
     """Runs a page, and raises `RecipeError` for the first block that misbehaves.
 
@@ -253,6 +259,7 @@ def run_page(page: str | pathlib.Path, tidegate: str, *, release: bool = False) 
             if not (work / f"{index}.ok").exists():
                 problem = "did not fail" if "fails" in block.options else "failed"
                 problem = "timed out" if timed_out else problem
+                print_logs(work / "page")
                 raise RecipeError(f"{page}:{block.line}: the block {problem}\n{output[-8000:]}")
             if expected and not output_matches(expected.text, output):
                 raise RecipeError(f"{page}:{expected.line}: unexpected output\n{output[-8000:]}")
