@@ -3,10 +3,10 @@
 #![no_main]
 
 use libfuzzer_sys::fuzz_target;
-use tidegate_query::{Asked, Form, Refusal, Service};
+use tidegate_aws_protocol::{Asked, Form, AwsError, Service};
 
 /// Reads a form as the front door does.
-fn read(text: &str, scope: Option<Service>) -> Result<(), Refusal> {
+fn read(text: &str, scope: Option<Service>) -> Result<(), AwsError> {
     let form = Form::read(&[text])?;
     let asked = Asked::read(&form, scope)?;
     let input = asked.input(&form)?;

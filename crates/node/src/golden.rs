@@ -5,13 +5,15 @@ use std::path::Path;
 use tidegate_golden::{Form, check, unlisted};
 use tidegate_proto::peer::v1 as peer;
 
-use crate::{
-    admission::{Admission, Waiting},
-    backup,
+use tidegate_cluster::{
+    attestation::proof::{BatchProof, OwnProof},
     forks::Witnessed,
-    marks::Remembered,
     recovery::Row,
-    vouching::proof::{BatchProof, OwnProof},
+};
+use tidegate_controllers::{
+    backup,
+    membership::voter_admission::{Admission, Waiting},
+    rollback_detection::Remembered,
 };
 
 #[test]

@@ -21,47 +21,49 @@ use tidegate_service::{ServiceError, Token, View};
 use tidegate_store::{Committer, NodeStore, StoreError};
 use tokio::{sync::watch, task::JoinHandle};
 
-use crate::{
-    admission::{self, Admissions},
-    attempts::Attempts,
-    audit::{self, Trail, writer::Writer},
-    aws, backup, certificates,
+use crate::seed::{self, Planted};
+use tidegate_api::{context::Moment, jwks_cache::JwksCache, limits::attempts::Attempts};
+use tidegate_audit_log::{
+    log::{self, Trail},
+    writer::Writer,
+};
+use tidegate_cluster::{
+    attestation::{self, Attestation, Beside},
     clock::ClusterClock,
-    collection::Collection,
+    cluster::{Cluster, NodeStatus, OwnHealth},
     config::NodeConfig,
-    console,
-    core::{Core, OwnHealth, Standing},
-    departure,
-    dial::{Dialer, Greeting, incoming},
-    distrust,
-    divergence::{self, Fences},
-    federation::Issuers,
     forks::Forks,
-    founding,
-    gate::Gate,
-    gossip::{Confirm, Driver, Gossip},
-    grpc,
-    link::LinkModel,
-    marks::{self, Marks},
-    moves,
-    operations::Moment,
-    peer_door::{PeerDoor, Refill},
+    gossip::{Confirm, Driver, Gossip, tombstone_gc::Collection},
+    local_log::{self, LocalLog, Usage},
+    peer_authz::{PeerAuthz, Refill},
     peers::{Me, Peers},
-    places::Places,
-    planting::{self, Planted},
-    platform::Platform,
-    proxy::Proxies,
+    propagation_delay::PropagationDelay,
     recovery::Recoveries,
-    region::{self, RegionLane, Uses},
-    returning, sealing,
-    shares::{Heavy, Shares},
+    views::Views,
+};
+use tidegate_controllers::{
+    account_migration, backup, bootstrap, cert_expiry,
+    consistency_check::{self, Fences},
+    key_rotation,
+    membership::{
+        decommission, node_revocation, rejoin,
+        voter_admission::{self, Admissions},
+        voters,
+    },
+    rollback_detection::{self, Marks},
+    topology::{self, TopologyController},
+    upgrade,
+};
+use tidegate_frontend::{aws, console, grpc};
+use tidegate_net::{
+    connection::{Dialer, Greeting, incoming},
+    connection_limiter::ConnectionLimiter,
+    fair_limiter::{FairLimiter, Heavy},
+    fault_injection::LinkModel,
+    platform::Platform,
+    proxy_protocol::Proxies,
     telemetry::{metrics::Metrics, server},
     tls::NodeTls,
-    upgrade,
-    views::Views,
-    voters,
-    vouching::{self, Beside, Vouching},
-    warden::{self, Warden},
 };
 
 use opening::{claim, load, open_store};
@@ -77,7 +79,7 @@ const FINISH_MAX: Duration = Duration::from_secs(3);
 /// A running node.
 #[derive(Debug)]
 pub struct Node {
-    core: Arc<Core>,
+    cluster: Arc<Cluster>,
     committer: Committer,
     writer: Arc<Mutex<Writer>>,
     tasks: Vec<JoinHandle<()>>,
@@ -95,7 +97,7 @@ const BIND_AGAIN: Duration = Duration::from_millis(5);
 async fn bind(
     platform: &Arc<dyn Platform>,
     address: &str,
-) -> Result<Box<dyn crate::platform::Listener>, StartError> {
+) -> Result<Box<dyn tidegate_net::platform::Listener>, StartError> {
     let mut tries = 0;
     loop {
         match platform.bind(address).await {
@@ -110,13 +112,13 @@ async fn bind(
 }
 
 /// How the gossip's driver asks the groups that this node leads how far they are.
-fn confirm(core: &Arc<Core>) -> Confirm {
-    let core = Arc::downgrade(core);
+fn confirm(cluster: &Arc<Cluster>) -> Confirm {
+    let cluster = Arc::downgrade(cluster);
     Arc::new(move |groups| {
-        let core = core.upgrade();
+        let cluster = cluster.upgrade();
         Box::pin(async move {
-            match core {
-                Some(core) => core.read_index_here(groups).await,
+            match cluster {
+                Some(cluster) => cluster.read_index_here(groups).await,
                 None => Vec::new(),
             }
         })
@@ -125,89 +127,89 @@ fn confirm(core: &Arc<Core>) -> Confirm {
 
 /// Opens the node's doors: to peers and to whoever reads metrics, and to clients, also those of AWS, where the settings ask for them.
 async fn listen(
-    core: &Arc<Core>,
+    cluster: &Arc<Cluster>,
     tls: Option<NodeTls>,
     console_greeting: Greeting,
     stopped: watch::Receiver<bool>,
     closed: watch::Receiver<bool>,
 ) -> Result<[Vec<JoinHandle<()>>; 2], StartError> {
-    let at = &core.config.listen;
-    let connections_max = core.config.limits.connections_max;
+    let at = &cluster.config.listen;
+    let connections_max = cluster.config.limits.connections_max;
     let peer_greeting = tls
         .clone()
-        .map_or_else(|| Greeting::KnownPeers(Arc::clone(&core.platform)), Greeting::Peers);
+        .map_or_else(|| Greeting::KnownPeers(Arc::clone(&cluster.platform)), Greeting::Peers);
     let aws_greeting = tls.clone().map_or(Greeting::Plain, Greeting::Aws);
     let client_greeting = tls.map_or(Greeting::Plain, Greeting::Clients);
-    let listener = bind(&core.platform, &at.peer).await?;
+    let listener = bind(&cluster.platform, &at.peer).await?;
     let listener = incoming(listener, peer_greeting, Proxies::default(), connections_max);
-    let peers = grpc::serve_peers(Arc::clone(core), listener, stopped);
+    let peers = grpc::serve_peers(Arc::clone(cluster), listener, stopped);
     let mut tasks = vec![tokio::spawn(peers)];
     let proxies = Proxies::read(&at.proxies).unwrap_or_default();
-    let listener = bind(&core.platform, &at.grpc).await?;
+    let listener = bind(&cluster.platform, &at.grpc).await?;
     let listener = incoming(listener, client_greeting, proxies.clone(), connections_max);
-    let clients = grpc::serve_clients(Arc::clone(core), listener, closed.clone());
+    let clients = grpc::serve_clients(Arc::clone(cluster), listener, closed.clone());
     let mut doors = vec![tokio::spawn(clients)];
     if !at.console.is_empty() {
-        let listener = bind(&core.platform, &at.console).await?;
+        let listener = bind(&cluster.platform, &at.console).await?;
         let listener = incoming(listener, console_greeting, proxies.clone(), connections_max);
-        doors.push(tokio::spawn(console::serve(Arc::clone(core), listener, closed.clone())));
+        doors.push(tokio::spawn(console::serve(Arc::clone(cluster), listener, closed.clone())));
     }
     if !at.aws.is_empty() {
-        let listener = bind(&core.platform, &at.aws).await?;
+        let listener = bind(&cluster.platform, &at.aws).await?;
         let listener = incoming(listener, aws_greeting, proxies, connections_max);
-        doors.push(tokio::spawn(aws::serve(Arc::clone(core), listener, closed)));
+        doors.push(tokio::spawn(aws::serve(Arc::clone(cluster), listener, closed)));
     }
     if !at.metrics.is_empty() {
-        let listener = bind(&core.platform, &at.metrics).await?;
-        let asked = Arc::downgrade(core);
+        let listener = bind(&cluster.platform, &at.metrics).await?;
+        let asked = Arc::downgrade(cluster);
         let ready =
-            Arc::new(move || asked.upgrade().is_some_and(|core| core.check_standing().is_ok()));
-        tasks.push(tokio::spawn(server::serve(listener, Arc::clone(&core.metrics), ready)));
+            Arc::new(move || asked.upgrade().is_some_and(|cluster| cluster.check_ready().is_ok()));
+        tasks.push(tokio::spawn(server::serve(listener, Arc::clone(&cluster.metrics), ready)));
     }
     Ok([tasks, doors])
 }
 
 /// The driver of the gossip, which begins from the stored clock.
-async fn driver(core: &Arc<Core>, store: &NodeStore, clock: Clock, seed: u64) -> Driver {
-    let gossip = &core.config.gossip;
+async fn driver(cluster: &Arc<Cluster>, store: &NodeStore, clock: Clock, seed: u64) -> Driver {
+    let gossip = &cluster.config.gossip;
     let config = ReplicaConfig {
-        me: core.me,
-        region: core.region.clone(),
+        me: cluster.me,
+        region: cluster.region.clone(),
         digest_every: Duration::from_millis(gossip.digest_ms),
         antientropy_every: Duration::from_millis(gossip.anti_entropy_ms),
         probe_every: Duration::from_millis(gossip.probe_ms),
     };
     let mut replica = Replica::new(config, clock, seed);
-    replica.write_as(core.region_lane.incarnation().await);
+    replica.write_as(cluster.local_log.incarnation().await);
     let groups = replica.published_clock().iter().filter_map(|(origin, _)| origin.group());
-    let digests = core.digests.of(groups);
+    let digests = cluster.digests.of(groups);
     replica.begin_with(&digests);
     replica.set_validator(check_writer);
     replica.believe_writers_and_voters();
     Driver {
         replica,
-        gossip: core.gossip.clone(),
+        gossip: cluster.gossip.clone(),
         store: store.clone(),
-        views: Arc::clone(&core.views),
-        digests: Arc::clone(&core.digests),
-        gate: Arc::clone(&core.gate),
-        peers: Arc::clone(&core.peers),
-        platform: Arc::clone(&core.platform),
-        metrics: Arc::clone(&core.metrics),
-        confirm: confirm(core),
-        me: core.me,
-        home_region: core.config.region.clone(),
-        waiting: crate::gossip::Waiting::default(),
+        views: Arc::clone(&cluster.views),
+        digests: Arc::clone(&cluster.digests),
+        gate: Arc::clone(&cluster.propagation_delay),
+        peers: Arc::clone(&cluster.peers),
+        platform: Arc::clone(&cluster.platform),
+        metrics: Arc::clone(&cluster.metrics),
+        confirm: confirm(cluster),
+        me: cluster.me,
+        home_region: cluster.config.region.clone(),
+        waiting: tidegate_cluster::gossip::Waiting::default(),
         fresh_noted: Duration::ZERO,
         collection: Collection::new(Duration::from_millis(gossip.tombstone_grace_ms)),
         collecting: Clock::default(),
-        lane: Arc::clone(&core.region_lane),
-        vouching: Arc::clone(&core.vouching),
+        lane: Arc::clone(&cluster.local_log),
+        vouching: Arc::clone(&cluster.attestation),
         forgotten: false,
         answers: VecDeque::new(),
         tended: Duration::ZERO,
         examined: Duration::ZERO,
-        swept: core.platform.monotonic(),
+        swept: cluster.platform.monotonic(),
     }
 }
 
@@ -247,12 +249,13 @@ impl Node {
         }
         let (view, digests) = load(&store, cluster_key.digest_key())?;
         let max =
-            upgrade::supported_version(config.raft.apply_version_max, Core::development(&view));
+            upgrade::supported_version(config.raft.apply_version_max, Cluster::development(&view));
         if let Some((group, version)) = upgrade::beyond(&view, max) {
             return Err(StartError::Version { group, version, max });
         }
-        distrust::check(&config, &view).map_err(StartError::Distrust)?;
-        crate::sign_in::check_console_name(&config, &view).map_err(StartError::ConsoleName)?;
+        node_revocation::check(&config, &view).map_err(StartError::Distrust)?;
+        tidegate_frontend::sign_in::check_console_name(&config, &view)
+            .map_err(StartError::ConsoleName)?;
         let clock = view.positions.clone();
         let admissions = Admissions::open(&store, &view).await?;
         let marks = Marks::open(&store, platform.as_ref())?;
@@ -281,7 +284,7 @@ impl Node {
         };
         let peers = Arc::new(Peers::new(identity, dialer, Arc::clone(&link)));
         let (gossip, queues) = Gossip::new();
-        let lane = RegionLane::open(
+        let lane = LocalLog::open(
             me,
             store.clone(),
             Arc::clone(&views),
@@ -289,11 +292,11 @@ impl Node {
             Arc::clone(&platform),
             config.limits.written_bytes_max,
         );
-        let region_lane = Arc::new(lane.await?);
-        let node_key = Arc::new(vouching::signing_key(&store, platform.as_ref()).await?);
+        let local_log = Arc::new(lane.await?);
+        let node_key = Arc::new(attestation::signing_key(&store, platform.as_ref()).await?);
         let cluster_key = cluster_key.issuing_as(config.node, Arc::clone(&node_key));
         let trail = Trail::open(&config, &platform, Arc::clone(&node_key))?;
-        let vouching = Arc::new(Vouching::new(
+        let vouching = Arc::new(Attestation::new(
             me,
             node_key,
             Arc::clone(&views),
@@ -308,43 +311,43 @@ impl Node {
         if config.relearn || new {
             vouching.learn_from(config.peers.iter().map(|p| p.node));
         }
-        region_lane.sign_with(Arc::clone(&vouching));
+        local_log.sign_with(Arc::clone(&vouching));
         let recoveries = Arc::new(Recoveries::open(&store)?);
         let empty = digests.empty();
         vouching.know(Beside { recoveries: Arc::clone(&recoveries), empty });
         let metrics = Arc::new(Metrics::new());
-        let core = Arc::new(Core {
+        let cluster = Arc::new(Cluster {
             me,
             region: region.clone(),
             platform: Arc::clone(&platform),
             clock: cluster_clock,
             link,
-            gate: Arc::new(Gate::new(me)),
+            gate: Arc::new(PropagationDelay::new(me)),
             own: own_health(platform.as_ref(), tls.as_ref(), &store),
             views,
             digests: Arc::new(digests),
             gossip,
-            region_lane,
-            uses: Uses::default(),
+            local_log,
+            uses: Usage::default(),
             trail,
             vouching,
             moment: Moment::default(),
             attempts: Attempts::default(),
-            arrivals: Places::new(config.limits.calls_max),
-            open_calls: Places::new(OPEN_CALLS_MAX),
-            calls: Shares::new((config.limits.calls_max / CALLS_PART).max(1)),
+            arrivals: ConnectionLimiter::new(config.limits.calls_max),
+            open_calls: ConnectionLimiter::new(OPEN_CALLS_MAX),
+            calls: FairLimiter::new((config.limits.calls_max / CALLS_PART).max(1)),
             heavy: Heavy::default(),
-            peer_door: PeerDoor::default(),
+            peer_door: PeerAuthz::default(),
             peers: Arc::clone(&peers),
             metrics: Arc::clone(&metrics),
             cluster_key,
             signing_keys: tidegate_authn::SigningKeyCache::default(),
-            issuers: Issuers::new(&config.federation, Arc::clone(&platform))?,
+            issuers: JwksCache::new(&config.federation, Arc::clone(&platform))?,
             groups: RwLock::new(BTreeMap::new()),
             last_token: arc_swap::ArcSwap::default(),
-            fresh_before_start: crate::gossip::read_freshness(&store)?,
+            fresh_before_start: tidegate_cluster::gossip::read_freshness(&store)?,
             leaders: RwLock::new(BTreeMap::new()),
-            standing: watch::Sender::new(Standing::Serving),
+            standing: watch::Sender::new(NodeStatus::Serving),
             store: store.clone(),
             recoveries,
             admissions,
@@ -356,62 +359,62 @@ impl Node {
             look_again: tokio::sync::Notify::new(),
             config: config.clone(),
         });
-        core.peers.set(&warden::places(&core, &core.views.load()));
+        cluster.peers.set(&topology::places(&cluster, &cluster.views.load()));
         if new && store.began_anew()? {
-            *core.peer_door.refill.lock() = Some(Refill::default());
+            *cluster.peer_authz.refill.lock() = Some(Refill::default());
         }
-        admission::look(&core).await?;
+        voter_admission::look(&cluster).await?;
         let (stop, stopped) = watch::channel(false);
         let (close, closed) = watch::channel(false);
         let mut tasks = Vec::new();
-        let driver = driver(&core, &store, clock, seed).await;
+        let driver = driver(&cluster, &store, clock, seed).await;
         tasks.push(tokio::spawn(driver.run(queues)));
-        let links = config.links.iter().map(crate::config::Link::read);
+        let links = config.links.iter().map(tidegate_cluster::config::Link::read);
         let links = Mutex::new(links.collect::<Result<_, _>>()?);
         let committer = store.committer().clone();
-        let warden = Warden {
-            core: Arc::clone(&core),
+        let warden = TopologyController {
+            cluster: Arc::clone(&cluster),
             store: store.clone(),
             known: Mutex::default(),
             links,
         };
-        let changes = core.views.changes();
+        let changes = cluster.views.changes();
         // Read at the first call it would hold up all others.
         let _services = catalogue::services();
         grpc::prepare();
         warden.look().await?;
-        let [served, doors] = listen(&core, tls, console_greeting, stopped, closed).await?;
+        let [served, doors] = listen(&cluster, tls, console_greeting, stopped, closed).await?;
         tasks.extend(served);
         tasks.push(tokio::spawn(warden.watch(changes)));
-        divergence::reopen(&core)?;
-        backup::recall(&core)?;
-        tasks.push(tokio::spawn(divergence::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(admission::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(marks::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(certificates::run(Arc::clone(&core), console_ends)));
-        tasks.push(tokio::spawn(founding::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(voters::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(upgrade::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(distrust::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(sealing::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(departure::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(moves::run(Arc::clone(&core), store.clone())));
-        tasks.push(tokio::spawn(returning::run(Arc::clone(&core), store)));
-        tasks.push(tokio::spawn(vouching::register(Arc::clone(&core))));
-        tasks.push(tokio::spawn(region::import(Arc::clone(&core))));
-        tasks.push(tokio::spawn(region::tell_uses(Arc::clone(&core))));
+        consistency_check::reopen(&cluster)?;
+        backup::recall(&cluster)?;
+        tasks.push(tokio::spawn(consistency_check::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(voter_admission::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(rollback_detection::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(cert_expiry::run(Arc::clone(&cluster), console_ends)));
+        tasks.push(tokio::spawn(bootstrap::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(voters::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(upgrade::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(node_revocation::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(key_rotation::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(decommission::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(account_migration::run(Arc::clone(&cluster), store.clone())));
+        tasks.push(tokio::spawn(rejoin::run(Arc::clone(&cluster), store)));
+        tasks.push(tokio::spawn(attestation::register(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(local_log::import(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(local_log::tell_uses(Arc::clone(&cluster))));
         let writer = Arc::default();
-        tasks.push(tokio::spawn(audit::writer::run(Arc::clone(&core), Arc::clone(&writer))));
-        tasks.push(tokio::spawn(audit::pull::run(Arc::clone(&core))));
-        tasks.push(tokio::spawn(audit::sinks::run(Arc::clone(&core))));
-        Ok(Self { core, committer, writer, tasks, doors, close, stop })
+        tasks.push(tokio::spawn(log::writer::run(Arc::clone(&cluster), Arc::clone(&writer))));
+        tasks.push(tokio::spawn(log::pull::run(Arc::clone(&cluster))));
+        tasks.push(tokio::spawn(log::sinks::run(Arc::clone(&cluster))));
+        Ok(Self { cluster, committer, writer, tasks, doors, close, stop })
     }
 
     /// Returns once the node knows its cluster and the operator's account: from then on it decides.
     pub async fn ready(&self) {
-        let mut changes = self.core.views.changes();
+        let mut changes = self.cluster.views.changes();
         loop {
-            let view = self.core.views.load();
+            let view = self.cluster.views.load();
             let operator = view
                 .directory
                 .cluster()
@@ -436,15 +439,15 @@ impl Node {
             view.directory.placements().all(|placement| has_started(placement.group))
                 && nodes.iter().all(|node| view.directory.signing_keys_of(*node).next().is_some())
         };
-        let mut changes = self.core.views.changes();
-        while !is_done(&self.core.views.load()) && changes.changed().await.is_ok() {}
+        let mut changes = self.cluster.views.changes();
+        while !is_done(&self.cluster.views.load()) && changes.changed().await.is_ok() {}
     }
 
     /// Returns once the node was evicted, has handed over what it alone had, and its store is to be emptied: it must be shut down, and
     /// begins anew with its next start.
     pub async fn evicted(&self) {
-        let mut standing = self.core.standing.subscribe();
-        if standing.wait_for(|s| *s == Standing::Void).await.is_err() {
+        let mut standing = self.cluster.status.subscribe();
+        if standing.wait_for(|s| *s == NodeStatus::Void).await.is_err() {
             core::future::pending::<()>().await;
         }
     }
@@ -466,20 +469,20 @@ impl Node {
         token: &str,
         patience: Duration,
     ) -> Result<Option<Duration>, ServiceError> {
-        let view = self.core.views.load();
-        let token = Token::read_in(&self.core.cluster_key, &view, token)?;
-        let covering = self.core.views.covering(&token.positions, patience).await;
+        let view = self.cluster.views.load();
+        let token = Token::read_in(&self.cluster.cluster_key, &view, token)?;
+        let covering = self.cluster.views.covering(&token.positions, patience).await;
         Ok(covering.map(|view| view.published_at))
     }
 
     /// Its number.
     pub fn id(&self) -> NodeId {
-        self.core.me
+        self.cluster.me
     }
 
     /// The cluster's id and whether it was created in development mode; `None` before it was founded.
     pub fn cluster(&self) -> Option<(String, bool)> {
-        let view = self.core.views.load();
+        let view = self.cluster.views.load();
         view.directory.cluster().map(|c| (c.id.clone(), c.development))
     }
 
@@ -488,39 +491,39 @@ impl Node {
     /// # Errors
     /// See [`Planted`]: the cluster is not in development mode, or refuses a command.
     pub async fn plant(&self, accounts: &[Planted]) -> Result<String, ServiceError> {
-        planting::plant(&self.core, accounts).await
+        seed::plant(&self.cluster, accounts).await
     }
 
     /// Gives the operator's root user a first password, in development mode. One that it has stays.
     pub async fn plant_root_password(&self, password: &str) -> Result<(), ServiceError> {
-        planting::root_password(&self.core, password).await
+        seed::root_password(&self.cluster, password).await
     }
 
     /// Its links, for whoever runs it in development mode.
     pub fn links(&self) -> &Arc<LinkModel> {
-        &self.core.link
+        &self.cluster.link
     }
 
     /// What holds back changes that have arrived, for whoever runs it in development mode.
-    pub fn gate(&self) -> &Arc<Gate> {
-        &self.core.gate
+    pub fn gate(&self) -> &Arc<PropagationDelay> {
+        &self.cluster.propagation_delay
     }
 
     /// Its metrics, as Prometheus reads them.
     pub fn metrics(&self) -> String {
-        self.core.metrics.text()
+        self.cluster.metrics.text()
     }
 
     /// Stops the node while its cluster goes on: other voters take over what it leads, calls that were begun are answered, and
     /// then it ends as by [`Node::shutdown`].
     pub async fn retire(mut self) {
-        departure::before_stop(&self.core).await;
+        decommission::before_stop(&self.cluster).await;
         self.close.send_replace(true);
         let finished = futures::future::join_all(&mut self.doors);
         if tokio::time::timeout(FINISH_MAX, finished).await.is_err() {
             tracing::info!("calls that are still under way are broken off");
         }
-        audit::before_stop(&self.core).await;
+        log::before_stop(&self.cluster).await;
         self.shutdown().await;
     }
 
@@ -528,7 +531,7 @@ impl Node {
     pub async fn shutdown(self) {
         self.close.send_replace(true);
         self.stop.send_replace(true);
-        let groups: Vec<Group> = self.core.groups.read().values().cloned().collect();
+        let groups: Vec<Group> = self.cluster.groups.read().values().cloned().collect();
         for group in groups {
             group.shutdown().await;
         }
@@ -537,10 +540,10 @@ impl Node {
             // Its listener is free once it has ended.
             let _aborted = task.await.is_err();
         }
-        audit::writer::end(&self.core, self.writer).await;
-        marks::end(&self.core).await;
-        self.core.peers.set(&BTreeMap::new());
-        self.core.groups.write().clear();
+        log::writer::end(&self.cluster, self.writer).await;
+        rollback_detection::end(&self.cluster).await;
+        self.cluster.peers.set(&BTreeMap::new());
+        self.cluster.groups.write().clear();
     }
 }
 

@@ -15,11 +15,11 @@ use tidegate_store::{
 };
 
 use super::StartError;
-use crate::{
+use tidegate_cluster::{
     config::NodeConfig,
-    machine::{AnyState, Digests},
-    platform::Platform,
+    state_machine::{AnyState, Digests},
 };
+use tidegate_net::platform::Platform;
 
 /// The name of the cluster key's check value in the store.
 const KEY_CHECK: &str = "cluster-key";

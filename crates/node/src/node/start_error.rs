@@ -6,7 +6,7 @@ use tidegate_consensus::StartError as GroupStartError;
 use tidegate_replica::{GroupId, NodeId, RegionNameError};
 use tidegate_store::StoreError;
 
-use crate::tls::TlsError;
+use tidegate_net::tls::TlsError;
 
 /// Why a node did not start.
 #[derive(Debug, thiserror::Error)]
@@ -21,7 +21,7 @@ pub enum StartError {
     },
     /// Its settings.
     #[error("the configuration can't be used")]
-    Config(#[from] crate::config::ConfigError),
+    Config(#[from] tidegate_cluster::config::ConfigError),
     /// The region's name.
     #[error(transparent)]
     Region(#[from] RegionNameError),

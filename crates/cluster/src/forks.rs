@@ -1,0 +1,246 @@
+//! Finds groups whose voters have committed two different logs, and stops them.
+//!
+//! Voters sign the [`History`] that they have applied, and tell it with their marks. Every node keeps
+//! the longest one of each group. Two signed histories that contradict each other prove a fork: each
+//! node that sees the pair writes it down, passes it on, and from then on changes nothing of that
+//! generation of the group. Only a recovery ends that. See `docs/adr/0137-a-fork-stops-its-group.md`.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Bound,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use parking_lot::{Mutex, RwLock};
+use prost::Message;
+use tidegate_consensus::{Group, History};
+use tidegate_proto::{
+    cluster::v1::{Branch, Fork},
+    peer::v1::SignedHistory,
+};
+use tidegate_replica::{GroupId, NodeId, Origin};
+use tidegate_service::{Reason, ServiceError};
+use tidegate_store::{Batch, NodeStore, StoreError, Tree};
+
+use crate::cluster::Cluster;
+use tidegate_controllers::membership::voter_admission::generation;
+
+/// Stands behind the group in the name of its row.
+const NAME: &[u8] = b"histories";
+/// No voter writes a longer history.
+const HISTORY_BYTES_MAX: usize = 4_096;
+/// A leader waits this long for the entry that puts its log to the test.
+const TEST_MAX: Duration = Duration::from_secs(1);
+
+/// The histories of one generation of a group, as the store keeps them.
+#[derive(Clone, PartialEq, Message)]
+pub struct Witnessed {
+    /// The longest history, and behind it one that contradicts it.
+    #[prost(message, repeated, tag = "1")]
+    histories: Vec<SignedHistory>,
+    /// The first log index at which the two differ; 0: there is no fork.
+    #[prost(uint64, tag = "2")]
+    fork: u64,
+    #[prost(uint32, tag = "3")]
+    generation: u32,
+}
+
+fn read(signed: &SignedHistory) -> History {
+    History::decode(signed.history.clone()).unwrap_or_default()
+}
+
+impl Witnessed {
+    /// The row after `new` was heard. `None`: it says nothing new.
+    fn with(&self, new: &SignedHistory) -> Option<Self> {
+        let generation = new.generation;
+        let alone = || Self { histories: vec![new.clone()], fork: 0, generation };
+        let Some(longest) = self.histories.first().filter(|_| self.generation == generation) else {
+            return Some(alone());
+        };
+        let (known, heard) = (read(longest), read(new));
+        match known.fork(&heard) {
+            _ if self.fork > 0 => None,
+            Some(fork) => {
+                let histories = vec![longest.clone(), new.clone()];
+                Some(Self { histories, fork: fork.max(1), generation })
+            }
+            None => (heard.index > known.index).then(alone),
+        }
+    }
+}
+
+/// The histories that this node has heard of.
+#[derive(Debug, Default)]
+pub struct Forks {
+    rows: RwLock<BTreeMap<GroupId, Witnessed>>,
+    /// The groups whose rows the store lacks.
+    unsaved: Mutex<BTreeSet<GroupId>>,
+    /// The histories that this node signed last.
+    own: Mutex<BTreeMap<GroupId, SignedHistory>>,
+}
+
+impl Forks {
+    /// Reads those of a store.
+    pub fn open(store: &NodeStore) -> Result<Self, StoreError> {
+        let forks = Self::default();
+        let all = Bound::Unbounded;
+        for (key, row) in store.engine().scan(Tree::Meta, all, all, usize::MAX)? {
+            let Some((group, NAME)) = key.split_first_chunk::<4>() else { continue };
+            let row = Witnessed::decode(row);
+            let row = row.map_err(|e| StoreError::Corrupt(format!("a history: {e}")))?;
+            forks.rows.write().insert(GroupId(u32::from_be_bytes(*group)), row);
+        }
+        Ok(forks)
+    }
+
+    /// The log index at which a generation of a group has forked.
+    pub fn of(&self, origin: Origin) -> Option<u64> {
+        let Origin::Group { group, generation } = origin else { return None };
+        let rows = self.rows.read();
+        rows.get(&group)
+            .filter(|row| row.generation == generation && row.fork > 0)
+            .map(|row| row.fork)
+    }
+
+    /// True while the store lacks a row.
+    pub fn is_unsaved(&self) -> bool {
+        !self.unsaved.lock().is_empty()
+    }
+
+    /// Adds the rows that the store lacks to a batch.
+    pub fn save(&self, batch: &mut Batch) {
+        let unsaved = core::mem::take(&mut *self.unsaved.lock());
+        for (group, row) in self.rows.read().iter().filter(|(group, _)| unsaved.contains(group)) {
+            batch.put(Tree::Meta, NodeStore::group_key(*group, NAME), row.encode_to_vec());
+        }
+    }
+}
+
+/// The rows of the groups' present generations.
+fn present(cluster: &Cluster) -> Vec<(GroupId, Witnessed)> {
+    let (view, rows) = (cluster.views.load(), cluster.forks.rows.read().clone());
+    rows.into_iter()
+        .filter(|(group, row)| row.generation == generation(cluster, &view, *group))
+        .collect()
+}
+
+/// Both sides of each fork. With `all`, also the longest history of every other group.
+pub fn evidence(cluster: &Cluster, all: bool) -> Vec<SignedHistory> {
+    let rows = present(cluster).into_iter().filter(|(_, row)| all || row.fork > 0);
+    rows.flat_map(|(_, row)| row.histories).collect()
+}
+
+/// Takes in histories. Only those count that a voter of their group has signed.
+pub fn hear(cluster: &Cluster, histories: &[SignedHistory]) {
+    let view = cluster.views.load();
+    // A node sends its own history of a group and two of a fork.
+    for signed in histories.iter().take(3 * view.directory.placements().count()) {
+        let group = GroupId(signed.group);
+        let next = |rows: &BTreeMap<GroupId, Witnessed>| {
+            rows.get(&group).unwrap_or(&Witnessed::default()).with(signed)
+        };
+        let is_news = signed.history.len() <= HISTORY_BYTES_MAX
+            && signed.generation == generation(cluster, &view, group)
+            && next(&cluster.forks.rows.read()).is_some();
+        if !is_news || !cluster.attestation.is_voters_history(signed) {
+            continue;
+        }
+        let mut rows = cluster.forks.rows.write();
+        let Some(row) = next(&rows) else { continue };
+        if row.fork > 0 {
+            cluster.metrics.alarms.inc();
+            tracing::error!(%group, position = row.fork, "the group has two histories, and stops: `tidegate doctor` shows both");
+        }
+        rows.insert(group, row);
+        cluster.forks.unsaved.lock().insert(group);
+    }
+}
+
+/// Signs the histories that this node's store has applied, and takes them in.
+pub fn testify(cluster: &Cluster) -> Vec<SignedHistory> {
+    let view = cluster.views.load();
+    let before = cluster.forks.own.lock().clone();
+    let sign = |group: GroupId| {
+        let history = History::read(group, &cluster.store).ok()?;
+        let base = cluster.recoveries.ended(&view, group).last().copied();
+        // The log of a generation that has ended says nothing of the next one.
+        if Some(history.start()?) <= base || cluster.recoveries.under_way(&view, group).is_some() {
+            return None;
+        }
+        let history = Bytes::from(history.encode_to_vec());
+        let known = before.get(&group).filter(|signed| signed.history == history).cloned();
+        let (node, generation) = (cluster.me.0, generation(cluster, &view, group));
+        let unsigned =
+            SignedHistory { node, group: group.0, generation, history, ..SignedHistory::default() };
+        Some((group, known.or_else(|| cluster.attestation.sign_history(unsigned))?))
+    };
+    let groups = view.directory.placements().filter(|p| p.speakers().any(|n| n == cluster.me.0));
+    let own: BTreeMap<_, _> = groups.filter_map(|p| sign(GroupId(p.group))).collect();
+    let signed: Vec<SignedHistory> = own.values().cloned().collect();
+    *cluster.forks.own.lock() = own;
+    hear(cluster, &signed);
+    signed
+}
+
+/// True if this node's store holds one side of a fork: it must neither be doubted nor filled anew.
+pub fn holds_a_branch(cluster: &Cluster) -> bool {
+    let holds = |(group, row): &(GroupId, Witnessed)| {
+        row.fork > 0 && History::read(*group, &cluster.store).is_ok_and(|own| own.index >= row.fork)
+    };
+    let view = cluster.views.load();
+    let forked = present(cluster).into_iter().filter(holds);
+    let forked: Vec<_> = forked.filter_map(|(group, _)| view.directory.placement(group)).collect();
+    // In a group of other voters this store may be the only old one, and must not count.
+    let mut own = view.directory.placements().filter(|p| p.voters.contains(&cluster.me.0));
+    !forked.is_empty() && own.all(|own| forked.iter().any(|p| p.voters == own.voters))
+}
+
+/// Lets a leader commit an empty entry where a voter has signed more than the leader's log has. A
+/// deposed leader commits nothing. One that old copies have elected proves the fork by it.
+pub async fn test_leaders(cluster: &Cluster) {
+    for (group, row) in present(cluster).into_iter().filter(|(_, row)| row.fork == 0) {
+        let signed = row.histories.first().map_or(0, |longest| read(longest).index);
+        let leads = cluster.group(group).filter(Group::is_leading);
+        if let Some(group) = leads.filter(|group| group.last_index() < signed) {
+            let _shown_by_its_history = group.propose(Bytes::new(), TEST_MAX).await;
+        }
+    }
+}
+
+/// Refuses a write or a strong read of a group that has forked.
+pub fn check(cluster: &Cluster, group: GroupId) -> Result<(), ServiceError> {
+    if cluster.forks.of(cluster.origin(group)).is_none() {
+        return Ok(());
+    }
+    let message = format!(
+        "group {group} has two histories, and has stopped; nothing was changed. `tidegate doctor` shows both"
+    );
+    Err(ServiceError::new(Reason::NoQuorum, message))
+}
+
+/// True if gossip must not change this node's copy of an origin: no recovery has chosen a side yet.
+pub(crate) fn is_frozen(cluster: &Cluster, origin: Origin) -> bool {
+    let is_chosen = |group| {
+        cluster
+            .recoveries
+            .row(group)
+            .is_some_and(|row| origin == Origin::Group { group, generation: row.generation })
+    };
+    cluster.forks.of(origin).is_some()
+        && origin.group().is_some_and(|group| cluster.origin(group) == origin && !is_chosen(group))
+}
+
+/// The forks, as `DescribeNode` tells them.
+pub fn describe(cluster: &Cluster) -> Vec<Fork> {
+    let branch = |signed: &SignedHistory| Branch {
+        node: NodeId(signed.node).to_string(),
+        position: read(signed).index,
+    };
+    let fork = |(group, row): (GroupId, Witnessed)| Fork {
+        group: group.0,
+        position: row.fork,
+        branches: row.histories.iter().map(branch).collect(),
+    };
+    present(cluster).into_iter().filter(|(_, row)| row.fork > 0).map(fork).collect()
+}

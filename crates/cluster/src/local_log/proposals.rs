@@ -1,0 +1,65 @@
+//! What a leader refuses before it costs an entry: the writes of who is contained, and lifts that its own view does not bear out.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tidegate_model::{Command, Envelope, SetQuota, command::caller_kind};
+use tidegate_policy::AccountId;
+use tidegate_service::{
+    Caller, Reason, ServiceError, View, account_arn, check_foreign_lift, check_ready, is_operator,
+};
+
+use crate::cluster::Cluster;
+
+/// Refuses a proposal whose caller is contained as this node has it, and a lift whose caller may not. Whom this node does not know it leaves
+/// to apply, but for lifts and quotas: those of another account's operator nobody else looks at.
+pub fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError> {
+    // What can't be read is refused when it is applied.
+    let Ok(envelope) = Envelope::from_bytes(bytes) else { return Ok(()) };
+    let Some(reference) = envelope.caller.clone().filter(|c| c.kind != caller_kind::SYSTEM) else {
+        return Ok(());
+    };
+    let lift = match &envelope.command {
+        Some(Command::LiftQuarantine(lift)) => Some(lift),
+        _ => None,
+    };
+    let crosses_accounts = lift.is_some() || matches!(envelope.command, Some(Command::SetQuota(_)));
+    let unknown = || {
+        if crosses_accounts {
+            Err(ServiceError::new(Reason::AccessDenied, "the caller is not known here"))
+        } else {
+            Ok(())
+        }
+    };
+    let view = cluster.views.load();
+    let now = cluster.platform.wall();
+    let Ok(account) = AccountId::from_u64(reference.account) else { return unknown() };
+    let (Ok(state), Ok(group)) = (view.account(account), view.group_of(account)) else {
+        return unknown();
+    };
+    let Ok(resolved) = state.resolve(&reference, now.0) else { return unknown() };
+    check_ready(&view, state, &reference, &resolved, now)?;
+    if !crosses_accounts {
+        return Ok(());
+    }
+    let unreadable = |_| ServiceError::new(Reason::ValidationError, "the call can't be read");
+    let context = envelope.context().map_err(unreadable)?;
+    let organization = view.organization();
+    let state = Arc::clone(state);
+    let caller =
+        Caller { reference, account, group, state, resolved, context, organization, witness: None };
+    match lift {
+        Some(lift) => check_foreign_lift(&view, &caller, lift),
+        None => check_set_quota(&view, &caller, envelope.account),
+    }
+}
+
+/// Refuses every caller but an operator who may set the quotas of this account.
+fn check_set_quota(view: &View, caller: &Caller, account: u64) -> Result<(), ServiceError> {
+    let account = AccountId::from_u64(account)
+        .map_err(|e| ServiceError::new(Reason::ValidationError, e.to_string()))?;
+    if !is_operator(view, caller) {
+        return Err(ServiceError::new(Reason::AccessDenied, "only operators set quotas"));
+    }
+    tidegate_service::check(caller, SetQuota::ACTION, &account_arn(view, account))
+}

@@ -1,0 +1,415 @@
+//! A backup: one state of each group, sealed under the cluster's key.
+//!
+//! A file has one part or several, one from each node that was asked. A part is a line that says what it is, the part's id,
+//! and frames: four bytes of length, and so many sealed bytes. Each frame is bound to the part and to its place in it, and the
+//! last one says that it is the last: nothing can be cut off, left out or put elsewhere unnoticed.
+//!
+//! A group's state is what its Raft group would send to a new voter, of one log index. The directory is read first, so an
+//! account that it has is in its group.
+
+mod restore;
+
+use std::{
+    collections::BTreeMap,
+    io::{self, Read},
+    sync::Arc,
+};
+
+use bytes::Bytes;
+use futures::Stream;
+use prost::Message;
+use tidegate_authn::{ClusterKey, SealError};
+use tidegate_consensus::Group;
+use tidegate_model::Key;
+use tidegate_replica::GroupId;
+use tidegate_service::{Reason, ServiceError};
+use tidegate_store::{Batch, StoreError, Tree};
+
+use tidegate_cluster::{cluster::Cluster, state_machine::read_chunks};
+
+pub use restore::{RestoreError, restore};
+
+/// The first line of each part. It ends with the format number; only unreleased builds wrote 1.
+const MAGIC: &[u8] = b"tidegate backup 2\n";
+/// The start of that line in every format.
+const MAGIC_PREFIX: &[u8] = b"tidegate backup ";
+/// Bytes of a part's id.
+const ID_BYTES: usize = 16;
+/// Bytes of a frame. The largest chunk of a state is one record with a few small ones.
+const FRAME_BYTES_MAX: usize = 16 << 20;
+
+/// Where a part comes from.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Head {
+    /// The cluster's id.
+    #[prost(string, tag = "1")]
+    pub cluster_id: String,
+    /// Its name.
+    #[prost(string, tag = "2")]
+    pub cluster_name: String,
+    /// When the part was begun, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "3")]
+    pub taken: u64,
+    /// The node that wrote it.
+    #[prost(uint64, tag = "4")]
+    pub node: u64,
+    /// The same in all parts of one backup, and in no other.
+    #[prost(string, tag = "5")]
+    pub backup_id: String,
+}
+
+/// A piece of a group's state.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Chunk {
+    #[prost(uint32, tag = "1")]
+    group: u32,
+    /// The log index of the state.
+    #[prost(uint64, tag = "2")]
+    index: u64,
+    /// No later entry may have an earlier time, in milliseconds since the Unix epoch.
+    #[prost(uint64, tag = "3")]
+    time: u64,
+    /// Empty: the group has no state yet.
+    #[prost(bytes = "bytes", tag = "4")]
+    data: Bytes,
+}
+
+/// The end of a part.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct End {}
+
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct Frame {
+    #[prost(message, optional, tag = "1")]
+    head: Option<Head>,
+    #[prost(message, optional, tag = "2")]
+    chunk: Option<Chunk>,
+    #[prost(message, optional, tag = "3")]
+    end: Option<End>,
+}
+
+/// Names the place that a frame is bound to.
+fn place(id: &[u8], number: u64) -> String {
+    format!("backup {} {number}", hex::encode(id))
+}
+
+/// Writes the frames of one part.
+struct Writer {
+    cluster: Arc<Cluster>,
+    id: [u8; ID_BYTES],
+    frames: u64,
+}
+
+impl Writer {
+    fn frame(&mut self, frame: &Frame) -> Result<Bytes, ServiceError> {
+        let mut nonce = [0; 12];
+        self.cluster.platform.entropy(&mut nonce);
+        let place = place(&self.id, self.frames);
+        self.frames += 1;
+        let failed = |why: String| ServiceError::new(Reason::Internal, why);
+        let sealed = self.cluster.cluster_key.seal(&place, &frame.encode_to_vec(), nonce);
+        let sealed = sealed.map_err(|e| failed(e.to_string()))?;
+        let length = u32::try_from(sealed.len()).map_err(|e| failed(e.to_string()))?;
+        Ok([&length.to_be_bytes()[..], &sealed].concat().into())
+    }
+}
+
+/// Where each account lives, and whether it is on its way to another group. Groups are read one after the other, so what
+/// moves meanwhile would be in none of them, or in two.
+fn places(cluster: &Cluster) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> {
+    let view = cluster.views.load();
+    if let Some(account) = view.directory.moving().next() {
+        let message = format!(
+            "account {:012} is being moved between groups: try again once it has arrived",
+            account.account
+        );
+        return Err(ServiceError::new(Reason::NotReady, message));
+    }
+    Ok(view.directory.accounts().map(|a| (a.account, (a.group, a.epoch))).collect())
+}
+
+/// One part with the states of these groups, the directory first where it is among them.
+pub fn write(
+    cluster: Arc<Cluster>,
+    mut groups: Vec<Group>,
+    backup_id: String,
+) -> impl Stream<Item = Result<Bytes, ServiceError>> + Send {
+    groups.sort_by_key(Group::id);
+    let mut id = [0; ID_BYTES];
+    cluster.platform.entropy(&mut id);
+    async_stream::try_stream! {
+        let before = places(&cluster)?;
+        yield [MAGIC, &id].concat().into();
+        let view = cluster.views.load();
+        let cluster = view.directory.cluster().map(|c| (c.id.clone(), c.name.clone()));
+        let (cluster_id, cluster_name) = cluster.unwrap_or_default();
+        let (taken, node) = (cluster.platform.real_wall().0, cluster.me.0);
+        let mut writer = Writer { cluster: Arc::clone(&cluster), id, frames: 0 };
+        let head = Some(Head { cluster_id, cluster_name, taken, node, backup_id });
+        yield writer.frame(&Frame { head, ..Frame::default() })?;
+        for group in groups {
+            let number = group.id().0;
+            let failed = |why: String| {
+                ServiceError::new(Reason::NotReady, format!("g{number} can't be read now: {why}"))
+            };
+            // A new voter makes the group anew from its log, while the view has it from gossip. The view is read first: writes go on.
+            let known = cluster.views.load().positions.get(cluster.origin(group.id()));
+            let image = group.image().await.map_err(|e| failed(e.to_string()))?;
+            let (index, time) = (image.index, image.time);
+            if index < known {
+                Err(failed(format!("{} is still learning it", cluster.me)))?;
+            }
+            let chunks = tokio::task::spawn_blocking(move || image.chunks()).await;
+            let mut chunks = chunks.map_err(|e| failed(e.to_string()))?;
+            if chunks.is_empty() {
+                chunks.push(Bytes::new());
+            }
+            for data in chunks {
+                let chunk = Some(Chunk { group: number, index, time, data });
+                yield writer.frame(&Frame { chunk, ..Frame::default() })?;
+            }
+        }
+        let after = places(&cluster)?;
+        if before.iter().any(|(account, place)| after.get(account).is_some_and(|now| now != place)) {
+            let message = "an account was moved between groups meanwhile: try again";
+            Err(ServiceError::new(Reason::NotReady, message))?;
+        }
+        yield writer.frame(&Frame { end: Some(End {}), ..Frame::default() })?;
+    }
+}
+
+/// The time of the last backup in the store.
+const LAST: &str = "last-backup";
+
+/// Notes that this node has given a backup all that was asked of it.
+pub async fn note(cluster: &Cluster) -> Result<(), StoreError> {
+    let now = cluster.platform.real_wall().0 / 1_000;
+    cluster.metrics.last_backup.set(i64::try_from(now).unwrap_or(i64::MAX));
+    let mut batch = Batch::default();
+    batch.put(Tree::Store, LAST, now.to_be_bytes().to_vec());
+    cluster.store.committer().commit(&batch).await
+}
+
+/// Reads when the last backup was, from before the node started.
+pub fn recall(cluster: &Cluster) -> Result<(), StoreError> {
+    let last = cluster
+        .store
+        .fact(LAST)?
+        .and_then(|row| Some(i64::from_be_bytes(row[..].try_into().ok()?)));
+    cluster.metrics.last_backup.set(last.unwrap_or_default());
+    Ok(())
+}
+
+/// A file that is no whole backup, or that this key does not open.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// The file can't be read.
+    #[error("the backup can't be read")]
+    Io(#[from] io::Error),
+    /// Something else.
+    #[error("this is no backup of Tidegate")]
+    Foreign,
+    /// The format of builds from before the first release.
+    #[error(
+        "the backup was written by an unreleased build whose format is no longer supported: \
+         restore it with that build, or create a new cluster"
+    )]
+    ObsoleteFormat,
+    /// A format that this build does not know yet.
+    #[error("the backup was written in a newer format: use a newer build")]
+    NewerFormat,
+    /// The end is missing.
+    #[error("the backup is not whole: it was cut off")]
+    Cut,
+    /// Another cluster key, or another byte somewhere.
+    #[error("the backup can't be opened: the cluster key is another one, or the file was altered")]
+    Sealed(#[source] SealError),
+    /// A frame that no build writes.
+    #[error("the backup holds what this build does not know: {0}")]
+    Unknown(String),
+    /// Parts of different clusters, or a group twice.
+    #[error("the backup has parts that do not belong together: {0}")]
+    Mixed(String),
+    /// A group that the directory names is not in it.
+    #[error("the backup is not whole: g{0} is missing")]
+    Missing(u32),
+}
+
+/// The state of a group.
+#[derive(Debug, Default)]
+struct Image {
+    index: u64,
+    time: u64,
+    chunks: Vec<Bytes>,
+}
+
+/// A backup that was read and found to be whole.
+#[derive(Debug)]
+pub struct Backup {
+    head: Head,
+    images: BTreeMap<u32, Image>,
+}
+
+/// Counts the entities of a backup.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Contents {
+    /// Accounts.
+    pub accounts: usize,
+    /// Users.
+    pub users: usize,
+    /// Roles.
+    pub roles: usize,
+    /// Managed policies that accounts have made.
+    pub policies: usize,
+    /// Access keys.
+    pub access_keys: usize,
+}
+
+/// Fills `buffer`. `false`: there was nothing more to read.
+fn fill(from: &mut impl Read, buffer: &mut [u8]) -> Result<bool, BackupError> {
+    let mut read = 0;
+    while let Some(rest) = buffer.get_mut(read..).filter(|rest| !rest.is_empty()) {
+        match from.read(rest) {
+            Ok(0) if read == 0 => return Ok(false),
+            Ok(0) => return Err(BackupError::Cut),
+            Ok(more) => read += more,
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(true)
+}
+
+impl Backup {
+    /// Reads a backup and checks that it is whole.
+    ///
+    /// # Errors
+    /// See [`BackupError`].
+    pub fn read(mut from: impl Read, key: &ClusterKey) -> Result<Self, BackupError> {
+        let mut backup: Option<Self> = None;
+        let mut magic = [0; MAGIC.len()];
+        loop {
+            match fill(&mut from, &mut magic) {
+                Ok(true) if magic == MAGIC => {}
+                Ok(true) if magic.starts_with(MAGIC_PREFIX) => {
+                    return Err(if magic.ends_with(b" 1\n") {
+                        BackupError::ObsoleteFormat
+                    } else {
+                        BackupError::NewerFormat
+                    });
+                }
+                Ok(false) if backup.is_some() => break,
+                Err(BackupError::Cut) if backup.is_some() => return Err(BackupError::Cut),
+                Ok(_) | Err(BackupError::Cut) => return Err(BackupError::Foreign),
+                Err(error) => return Err(error),
+            }
+            let part = Self::read_part(&mut from, key)?;
+            match &mut backup {
+                None => backup = Some(part),
+                Some(whole) => whole.add(part)?,
+            }
+        }
+        let backup = backup.ok_or(BackupError::Foreign)?;
+        let directory = backup.directory()?;
+        if directory.cluster().is_none() {
+            return Err(BackupError::Missing(GroupId::DIRECTORY.0));
+        }
+        let missing = directory.placements().find(|p| !backup.images.contains_key(&p.group));
+        match missing {
+            Some(placement) => Err(BackupError::Missing(placement.group)),
+            None => Ok(backup),
+        }
+    }
+
+    fn read_part(from: &mut impl Read, key: &ClusterKey) -> Result<Self, BackupError> {
+        let mut id = [0; ID_BYTES];
+        let mut whole = |buffer: &mut [u8]| {
+            fill(from, buffer).and_then(|there| if there { Ok(()) } else { Err(BackupError::Cut) })
+        };
+        whole(&mut id)?;
+        let mut part = Self { head: Head::default(), images: BTreeMap::new() };
+        for number in 0.. {
+            let mut length = [0; 4];
+            whole(&mut length)?;
+            let length = usize::try_from(u32::from_be_bytes(length)).unwrap_or(usize::MAX);
+            if length > FRAME_BYTES_MAX {
+                return Err(BackupError::Unknown(format!("a frame of {length} bytes")));
+            }
+            let mut sealed = vec![0; length];
+            whole(&mut sealed)?;
+            let plain = key.open(&place(&id, number), &sealed).map_err(BackupError::Sealed)?;
+            let frame = Frame::decode(Bytes::from(plain));
+            match frame.map_err(|e| BackupError::Unknown(e.to_string()))? {
+                Frame { head: Some(head), .. } => part.head = head,
+                Frame { chunk: Some(chunk), .. } => {
+                    let image = part.images.entry(chunk.group).or_default();
+                    (image.index, image.time) = (chunk.index, chunk.time);
+                    if !chunk.data.is_empty() {
+                        image.chunks.push(chunk.data);
+                    }
+                }
+                Frame { end: Some(End {}), .. } => break,
+                _ => return Err(BackupError::Unknown("a frame of another kind".to_owned())),
+            }
+        }
+        Ok(part)
+    }
+
+    /// Takes in what another node wrote.
+    fn add(&mut self, part: Self) -> Result<(), BackupError> {
+        if part.head.cluster_id != self.head.cluster_id {
+            let (one, other) = (&self.head.cluster_id, part.head.cluster_id);
+            return Err(BackupError::Mixed(format!("clusters {one} and {other}")));
+        }
+        if part.head.backup_id != self.head.backup_id {
+            return Err(BackupError::Mixed("they are of two backups".to_owned()));
+        }
+        for (group, image) in part.images {
+            if self.images.insert(group, image).is_some() {
+                return Err(BackupError::Mixed(format!("g{group} twice")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Where it comes from.
+    pub fn head(&self) -> &Head {
+        &self.head
+    }
+
+    /// The groups, each with the log index of its state.
+    pub fn groups(&self) -> impl Iterator<Item = (GroupId, u64)> + '_ {
+        self.images.iter().map(|(group, image)| (GroupId(*group), image.index))
+    }
+
+    /// Reads all of it, and says what it holds.
+    ///
+    /// # Errors
+    /// This build can't read a record.
+    pub fn contents(&self) -> Result<Contents, BackupError> {
+        let mut contents = Contents::default();
+        for (group, image) in &self.images {
+            let mut state = tidegate_cluster::state_machine::AnyState::new(GroupId(*group));
+            let (records, _) = read_chunks(image.chunks.clone())?;
+            for record in records {
+                let unknown = |e: tidegate_model::BadRecord| BackupError::Unknown(e.to_string());
+                state.absorb(&record).map_err(unknown)?;
+                if record.value.is_none() {
+                    continue;
+                }
+                match Key::decode(&record.key) {
+                    Some(Key::Account(_)) => contents.accounts += 1,
+                    Some(Key::User(..)) => contents.users += 1,
+                    Some(Key::Role(..)) => contents.roles += 1,
+                    Some(Key::Policy(..)) => contents.policies += 1,
+                    Some(Key::AccessKey(..)) => contents.access_keys += 1,
+                    _ => {}
+                }
+            }
+        }
+        Ok(contents)
+    }
+}
+
+#[cfg(test)]
+mod tests;

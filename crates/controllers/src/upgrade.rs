@@ -1,0 +1,162 @@
+//! Rolling upgrades: each node announces which apply versions it knows, and whoever leads a group raises it once every voter knows the next.
+
+use std::{sync::Arc, time::Duration};
+
+use tidegate_model::{
+    CallerRef, Command, DirectoryState, Envelope,
+    command::{AnnounceNode, RaiseVersion, caller_kind},
+    record::{Node, Placement},
+    version::APPLY_VERSION,
+};
+use tidegate_replica::GroupId;
+use tidegate_service::{ServiceError, View};
+
+use tidegate_cluster::cluster::Cluster;
+
+/// How often a node looks.
+const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The poll interval until the directory lists this node, so that it announces itself promptly.
+const LOOK_OFTEN: Duration = Duration::from_millis(100);
+/// How long one step may take before the node looks again.
+const STEP_MAX: Duration = Duration::from_secs(5);
+
+/// The version that a group is applied by, in a view.
+pub fn version_of(view: &View, group: GroupId) -> u32 {
+    if group == GroupId::DIRECTORY {
+        return view.directory.version();
+    }
+    view.groups.get(&group.0).map_or(1, tidegate_model::GroupState::version)
+}
+
+/// A group that is applied by a version that this build, or its setting, does not know.
+pub fn beyond(view: &View, max: u32) -> Option<(GroupId, u32)> {
+    let groups = core::iter::once(0).chain(view.groups.keys().copied()).map(GroupId);
+    groups.map(|group| (group, version_of(view, group))).find(|(_, version)| *version > max)
+}
+
+/// Returns the highest version that a node announces and starts with. The test-only version needs
+/// both an explicit setting and a cluster in development mode.
+pub fn supported_version(configured: u32, development: bool) -> u32 {
+    if development { configured } else { configured.min(APPLY_VERSION) }
+}
+
+/// Returns true if every current and outgoing voter of a group has announced `version`.
+fn voters_support(directory: &DirectoryState, placement: &Placement, version: u32) -> bool {
+    let supports = |n| directory.node(n).is_some_and(|node| node.apply_version_max >= version);
+    placement.speakers().all(supports)
+}
+
+/// Announces and raises, as long as the node lives.
+pub async fn run(cluster: Arc<Cluster>) {
+    loop {
+        let view = cluster.views.load();
+        let wait = match step(&cluster, &view).await {
+            Ok(()) if view.directory.node(cluster.me.0).is_none() => LOOK_OFTEN,
+            Ok(()) => LOOK_EVERY,
+            Err(error) => {
+                tracing::debug!(%error, "apply versions are looked at again");
+                LOOK_EVERY
+            }
+        };
+        tokio::time::sleep(wait).await;
+    }
+}
+
+async fn propose(
+    cluster: &Cluster,
+    group: GroupId,
+    kind: u32,
+    command: Command,
+) -> Result<(), ServiceError> {
+    let envelope = Envelope {
+        caller: Some(CallerRef { kind, ..CallerRef::default() }),
+        command: Some(command),
+        ..Envelope::default()
+    };
+    cluster.propose(group, &envelope, STEP_MAX).await.map(drop)
+}
+
+async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {
+    let max = supported_version(cluster.config.raft.apply_version_max, Cluster::development(view));
+    let keys = || cluster.cluster_key.sealing_keys();
+    let is_news = |node: &Node| {
+        node.apply_version_max != max || !node.sealing_keys.iter().copied().eq(keys())
+    };
+    if view.directory.node(cluster.me.0).is_some_and(is_news) {
+        let announce = AnnounceNode {
+            node: cluster.me.0,
+            apply_version_max: max,
+            sealing_keys: keys().collect(),
+        };
+        propose(cluster, GroupId::DIRECTORY, caller_kind::NODE, Command::AnnounceNode(announce))
+            .await?;
+    }
+    for placement in view.directory.placements() {
+        let group = GroupId(placement.group);
+        if !cluster.group(group).is_some_and(|handle| handle.is_leading()) {
+            continue;
+        }
+        let next = version_of(view, group) + 1;
+        if next <= max && voters_support(&view.directory, placement, next) {
+            let raise = Command::RaiseVersion(RaiseVersion { version: next });
+            propose(cluster, group, caller_kind::SYSTEM, raise).await?;
+            tracing::info!(%group, version = next, "every voter knows it: the group is applied by it from now on");
+        }
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message;
+    use tidegate_model::{Key, record::ApplyVersion, version::TEST_VERSION};
+    use tidegate_replica::{Dot, Origin, Record, Stamp};
+
+    use super::*;
+    use tidegate_cluster::config::Raft;
+
+    fn put(directory: &mut DirectoryState, key: &Key, value: &impl Message) {
+        let origin = Origin::Group { group: GroupId::DIRECTORY, generation: 0 };
+        let record = Record {
+            key: key.encode(),
+            value: Some(value.encode_to_vec().into()),
+            stamp: Stamp { epoch: 0, revision: 1 },
+            dot: Dot { origin, sequence: 1 },
+        };
+        directory.absorb(&record).unwrap();
+    }
+
+    #[test]
+    fn the_test_version_needs_a_setting_and_development_mode() {
+        let default = Raft::default().apply_version_max;
+        assert_eq!(supported_version(default, false), APPLY_VERSION);
+        assert_eq!(supported_version(default, true), APPLY_VERSION);
+        assert_eq!(supported_version(TEST_VERSION, false), APPLY_VERSION);
+        assert_eq!(supported_version(TEST_VERSION, true), TEST_VERSION);
+    }
+
+    #[test]
+    fn any_voter_holds_back_a_raise_but_no_read_replica_does() {
+        let mut directory = DirectoryState::default();
+        for (id, apply_version_max) in [(1, 2), (2, 2), (3, 1), (4, 0)] {
+            put(&mut directory, &Key::Node(id), &Node { id, apply_version_max, ..Node::default() });
+        }
+        let can_raise = |voters: &[u64], leaving: &[u64]| {
+            let (voters, leaving) = (voters.to_vec(), leaving.to_vec());
+            voters_support(&directory, &Placement { voters, leaving, ..Placement::default() }, 2)
+        };
+        assert!(can_raise(&[1, 2], &[]));
+        assert!(!can_raise(&[1, 2, 3], &[]));
+        assert!(!can_raise(&[1, 2], &[3]), "an outgoing voter still applies entries");
+        assert!(!can_raise(&[1, 2, 4], &[]), "n4 has not announced a version");
+    }
+
+    #[test]
+    fn a_group_at_a_newer_version_is_detected() {
+        let mut view = View::default();
+        assert_eq!(beyond(&view, APPLY_VERSION), None);
+        put(&mut view.directory, &Key::ApplyVersion(0), &ApplyVersion { version: TEST_VERSION });
+        assert_eq!(beyond(&view, APPLY_VERSION), Some((GroupId::DIRECTORY, TEST_VERSION)));
+        assert_eq!(beyond(&view, TEST_VERSION), None);
+    }
+}

@@ -1,0 +1,11 @@
+//! TODO
+
+pub mod connection;
+pub mod connection_limiter;
+pub mod egress;
+pub mod fair_limiter;
+pub mod fault_injection;
+pub mod platform;
+pub mod proxy_protocol;
+pub mod telemetry;
+pub mod tls;

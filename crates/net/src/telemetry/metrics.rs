@@ -1,0 +1,235 @@
+//! The metrics of one node. Base units, no principal or account in a label.
+
+use std::sync::atomic::AtomicU64;
+
+use prometheus_client::{
+    encoding::{EncodeLabelSet, text::encode},
+    metrics::{
+        counter::Counter,
+        family::Family,
+        gauge::Gauge,
+        histogram::{Histogram, exponential_buckets},
+    },
+    registry::Registry,
+};
+
+/// A real-valued gauge.
+pub(crate) type Seconds = Gauge<f64, AtomicU64>;
+
+/// The effect of a decision.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct EffectLabel {
+    pub effect: &'static str,
+}
+
+/// One of the node's own certificates.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct CertificateLabel {
+    pub certificate: &'static str,
+}
+
+/// A group.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct GroupLabel {
+    pub group: u32,
+}
+
+/// Another node.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct NodeLabel {
+    pub node: String,
+}
+
+/// Where a change came from and where it has arrived.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct RouteLabel {
+    pub from_region: String,
+    pub to_region: String,
+    pub bound: &'static str,
+}
+
+/// What a refused request was refused for.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct ReasonLabel {
+    pub reason: String,
+}
+
+/// A rule of the audit trail's alarms.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct RuleLabel {
+    pub rule: String,
+}
+
+/// One of the operator's sinks.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct SinkLabel {
+    pub sink: String,
+}
+
+fn latencies() -> Histogram {
+    Histogram::new(exponential_buckets(0.001, 1.6, 24))
+}
+
+fn decisions() -> Histogram {
+    Histogram::new(exponential_buckets(0.000_000_5, 2.0, 24))
+}
+
+/// Everything that this node counts.
+#[derive(Debug)]
+pub struct Metrics {
+    registry: Registry,
+    pub decisions: Family<EffectLabel, Counter>,
+    pub decision_duration: Histogram,
+    pub(crate) decision_lag: Histogram,
+    pub propagation: Family<RouteLabel, Histogram>,
+    pub region_ack: Family<RouteLabel, Histogram>,
+    pub applied: Family<GroupLabel, Gauge>,
+    pub tombstones: Gauge,
+    pub staleness: Family<GroupLabel, Seconds>,
+    pub peer_last_heard: Family<NodeLabel, Seconds>,
+    pub refused: Family<ReasonLabel, Counter>,
+    pub certificate_ends: Family<CertificateLabel, Gauge>,
+    pub last_backup: Gauge,
+    pub alarms: Counter,
+    pub digest_mismatches: Counter,
+    pub merged_records: Counter,
+    pub committed_records: Counter,
+    pub audit_records: Counter,
+    pub audit_dropped: Counter,
+    pub(crate) audit_failing: Gauge,
+    pub audit_alarms: Family<RuleLabel, Counter>,
+    pub audit_sink_failing: Family<SinkLabel, Gauge>,
+}
+
+impl Metrics {
+    /// All metrics at zero.
+    pub fn new() -> Self {
+        let mut metrics = Self {
+            registry: Registry::default(),
+            decisions: Family::default(),
+            decision_duration: decisions(),
+            decision_lag: latencies(),
+            propagation: Family::new_with_constructor(latencies as fn() -> Histogram),
+            region_ack: Family::new_with_constructor(latencies as fn() -> Histogram),
+            applied: Family::default(),
+            tombstones: Gauge::default(),
+            staleness: Family::default(),
+            peer_last_heard: Family::default(),
+            refused: Family::default(),
+            certificate_ends: Family::default(),
+            last_backup: Gauge::default(),
+            alarms: Counter::default(),
+            digest_mismatches: Counter::default(),
+            merged_records: Counter::default(),
+            committed_records: Counter::default(),
+            audit_records: Counter::default(),
+            audit_dropped: Counter::default(),
+            audit_failing: Gauge::default(),
+            audit_alarms: Family::default(),
+            audit_sink_failing: Family::default(),
+        };
+        metrics.register();
+        metrics.register_audit();
+        metrics
+    }
+
+    fn register(&mut self) {
+        let r = self.registry.sub_registry_with_prefix("tidegate");
+        r.register("decisions", "Decisions made, by effect", self.decisions.clone());
+        r.register(
+            "decision_duration_seconds",
+            "Time to decide, without the wire",
+            self.decision_duration.clone(),
+        );
+        r.register(
+            "decision_lag_seconds",
+            "Staleness bound that decisions stated",
+            self.decision_lag.clone(),
+        );
+        r.register(
+            "propagation_seconds",
+            "Commit to published view, by the home's clock: upper bound and estimate",
+            self.propagation.clone(),
+        );
+        r.register(
+            "region_ack_seconds",
+            "What this node wrote itself to another's published view: upper bound and estimate",
+            self.region_ack.clone(),
+        );
+        r.register(
+            "applied_revision",
+            "Position of the published view in each group",
+            self.applied.clone(),
+        );
+        r.register("tombstones", "Deletions that are still remembered", self.tombstones.clone());
+        r.register("staleness_seconds", "Staleness bound of each group", self.staleness.clone());
+        r.register(
+            "peer_last_heard_seconds",
+            "Time since each peer was heard",
+            self.peer_last_heard.clone(),
+        );
+        r.register("refused_requests", "Requests refused, by reason", self.refused.clone());
+        r.register(
+            "certificate_expiration_timestamp_seconds",
+            "When the node's certificate and its authority end",
+            self.certificate_ends.clone(),
+        );
+        r.register(
+            "last_backup_timestamp_seconds",
+            "When this node last gave a backup all that was asked of it; 0: never",
+            self.last_backup.clone(),
+        );
+        r.register("alarms", "Conditions that a person must look at", self.alarms.clone());
+        r.register(
+            "state_digest_mismatch",
+            "Digests that differed at equal positions",
+            self.digest_mismatches.clone(),
+        );
+        r.register("merged_records", "Records merged from gossip", self.merged_records.clone());
+        r.register(
+            "committed_records",
+            "Records that this node's groups committed",
+            self.committed_records.clone(),
+        );
+    }
+
+    fn register_audit(&mut self) {
+        let r = self.registry.sub_registry_with_prefix("tidegate");
+        r.register(
+            "audit_records",
+            "Audit records that this node has signed",
+            self.audit_records.clone(),
+        );
+        r.register("audit_dropped", "Audit records that got no room", self.audit_dropped.clone());
+        r.register(
+            "audit_failing",
+            "1 while the audit trail can't be written",
+            self.audit_failing.clone(),
+        );
+        r.register("audit_alarms", "Alarms of the audit trail, by rule", self.audit_alarms.clone());
+        r.register(
+            "audit_sink_failing",
+            "1 while a sink of the operator fails",
+            self.audit_sink_failing.clone(),
+        );
+        // A counter that appears at 1 shows no increase.
+        for rule in tidegate_audit::alarms::Rule::ALL {
+            self.audit_alarms.get_or_create(&RuleLabel { rule: format!("{rule:?}") }).inc_by(0);
+        }
+    }
+
+    /// The metrics as Prometheus reads them.
+    pub fn text(&self) -> String {
+        let mut text = String::new();
+        match encode(&mut text, &self.registry) {
+            Ok(()) => text,
+            Err(_) => String::new(),
+        }
+    }
+}
+
+impl Default for Metrics {
+    fn default() -> Self {
+        Self::new()
+    }
+}
