@@ -8,7 +8,6 @@
 mod door;
 mod mark;
 pub mod proof;
-mod register;
 mod source;
 
 use core::time::Duration;
@@ -41,7 +40,6 @@ pub use proof::BatchProof;
 use proof::{
     BATCH, OWN, OwnProof, frame_leaf, key_id, leaf_of, own_leaf, path_bytes, records_hash,
 };
-pub use register::{run as register, settled};
 pub use source::{Vouched, put_head};
 
 /// Positions of a group whose states are remembered, so that they can be vouched for: the last pages of catch-ups end at one of the latest.
@@ -69,6 +67,16 @@ pub async fn signing_key(
     batch.put(Tree::Store, SEED, seed.to_vec());
     store.committer().commit(&batch).await?;
     NodeKey::from_seed(&seed).map_err(bad)
+}
+
+/// Waits up to `timeout` until this node can sign the sessions that it issues.
+pub async fn wait_until_registered(cluster: &Cluster, timeout: Duration) {
+    let key = cluster.attestation.key();
+    if !key.is_known()
+        && tokio::time::timeout(timeout, cluster.attestation.registered()).await.is_ok()
+    {
+        key.is_known_now();
+    }
 }
 
 /// Signs for this node, and verifies what others sent.
@@ -126,6 +134,17 @@ impl Attestation {
             strange: Mutex::default(),
             beside: OnceLock::new(),
         }
+    }
+
+    /// Returns this node's signing key.
+    pub fn key(&self) -> &Arc<NodeKey> {
+        &self.key
+    }
+
+    /// Waits until the directory lists this node's signing key.
+    pub async fn registered(&self) {
+        let mut changes = self.views.changes();
+        while !self.is_known(&self.views.load()) && changes.changed().await.is_ok() {}
     }
 
     /// Believes these nodes of the directory until it is fresh.

@@ -73,6 +73,10 @@ impl Platform for ClusterClock {
         self.machine.tls()
     }
 
+    fn has_threads(&self) -> bool {
+        self.machine.has_threads()
+    }
+
     fn engine(&self) -> Option<Arc<dyn Engine>> {
         self.machine.engine()
     }

@@ -2,6 +2,7 @@
 
 pub mod audit;
 pub mod console;
+mod sink_target;
 
 use std::{path::PathBuf, time::Duration};
 
@@ -12,6 +13,7 @@ use tidegate_policy::AccountId;
 use tidegate_replica::RegionName;
 use tidegate_store::{SledOptions, SyncMode};
 
+pub use tidegate_net::tls::TlsFiles as Tls;
 use tidegate_net::{
     fault_injection::{self, Delay},
     proxy_protocol::Proxies,
@@ -113,18 +115,6 @@ pub struct Listen {
     /// What peers should dial, where it is not the address listened on.
     #[serde(default)]
     pub advertised_peer: Option<String>,
-}
-
-/// PEM files.
-#[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
-#[serde(deny_unknown_fields)]
-pub struct Tls {
-    /// The cluster's certificate authority.
-    pub ca: PathBuf,
-    /// This node's certificate: DNS name `n<node>.<cluster>.tidegate`.
-    pub certificate: PathBuf,
-    /// Its private key.
-    pub key: PathBuf,
 }
 
 /// Another node.

@@ -24,7 +24,6 @@ use tidegate_service::{Reason, ServiceError};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::cluster::Cluster;
-use tidegate_controllers::membership::voter_admission::generation;
 
 /// Stands behind the group in the name of its row.
 const NAME: &[u8] = b"histories";
@@ -121,7 +120,7 @@ impl Forks {
 fn present(cluster: &Cluster) -> Vec<(GroupId, Witnessed)> {
     let (view, rows) = (cluster.views.load(), cluster.forks.rows.read().clone());
     rows.into_iter()
-        .filter(|(group, row)| row.generation == generation(cluster, &view, *group))
+        .filter(|(group, row)| row.generation == cluster.generation(&view, *group))
         .collect()
 }
 
@@ -141,7 +140,7 @@ pub fn hear(cluster: &Cluster, histories: &[SignedHistory]) {
             rows.get(&group).unwrap_or(&Witnessed::default()).with(signed)
         };
         let is_news = signed.history.len() <= HISTORY_BYTES_MAX
-            && signed.generation == generation(cluster, &view, group)
+            && signed.generation == cluster.generation(&view, group)
             && next(&cluster.forks.rows.read()).is_some();
         if !is_news || !cluster.attestation.is_voters_history(signed) {
             continue;
@@ -170,7 +169,7 @@ pub fn testify(cluster: &Cluster) -> Vec<SignedHistory> {
         }
         let history = Bytes::from(history.encode_to_vec());
         let known = before.get(&group).filter(|signed| signed.history == history).cloned();
-        let (node, generation) = (cluster.me.0, generation(cluster, &view, group));
+        let (node, generation) = (cluster.me.0, cluster.generation(&view, group));
         let unsigned =
             SignedHistory { node, group: group.0, generation, history, ..SignedHistory::default() };
         Some((group, known.or_else(|| cluster.attestation.sign_history(unsigned))?))

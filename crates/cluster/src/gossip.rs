@@ -9,6 +9,8 @@ mod merging;
 mod own;
 mod publishing;
 mod queues;
+mod suspicions;
+pub(crate) mod tombstone_gc;
 mod vouched;
 
 use core::sync::atomic::{AtomicBool, Ordering};
@@ -23,13 +25,13 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tidegate_policy::UnixMillis;
 use tidegate_replica::{
-    Alarm, Answer, Clock, Coverage, Dot, FairQueue, Frame, GroupId, Member, Message, NodeId,
+    Alarm, Answer, Clock, Coverage, Dot, Turns, Frame, GroupId, Member, Message, NodeId,
     Origin, Output, PropagationEvent, Replica, Scope,
 };
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 use tokio::sync::{broadcast, mpsc, oneshot};
 
-pub use self::queues::Queues;
+pub use self::{queues::Queues, suspicions::{Examined, Suspicions, Verdict}};
 use crate::{
     attestation::{Attestation, Refused, Vouched},
     gossip::tombstone_gc::Collection,
@@ -39,7 +41,6 @@ use crate::{
     state_machine::{Digests, joining},
     views::Views,
 };
-use tidegate_controllers::consistency_check::Suspicions;
 use tidegate_net::{
     platform::Platform,
     telemetry::{
@@ -159,7 +160,7 @@ impl Gossip {
                 suspicions: Suspicions::default(),
                 full: Arc::default(),
             },
-            Queues { urgent: first, rest, turns: FairQueue::default() },
+            Queues { urgent: first, rest, turns: Turns::default() },
         )
     }
 
@@ -293,7 +294,7 @@ pub struct Driver {
     pub store: NodeStore,
     pub views: Arc<Views>,
     pub digests: Arc<Digests>,
-    pub gate: Arc<PropagationDelay>,
+    pub propagation_delay: Arc<PropagationDelay>,
     pub peers: Arc<Peers>,
     pub platform: Arc<dyn Platform>,
     pub metrics: Arc<Metrics>,
@@ -309,7 +310,7 @@ pub struct Driver {
     /// Origins whose tombstones are being collected, and up to where.
     pub collecting: Clock,
     pub lane: Arc<LocalLog>,
-    pub vouching: Arc<Attestation>,
+    pub attestation: Arc<Attestation>,
     /// Whether peers have writes of this node that its store has lost.
     pub forgotten: bool,
     /// Answers to peers that are sent page by page, the one that waits longest first.
@@ -339,7 +340,7 @@ impl Driver {
             _ = ticks.tick() => {
                 self.look_at_own();
                 let now = self.platform.monotonic();
-                let records = Vouched { store: &self.store, vouching: &self.attestation };
+                let records = Vouched { store: &self.store, attestation: &self.attestation };
                 self.replica.tick(now, &records);
                 self.let_through(now);
                 if let Err(error) = self.collect(now) {

@@ -3,7 +3,7 @@
 pub mod attestation;
 pub mod audit_outbox;
 pub mod clock;
-pub mod cluster;
+mod cluster;
 pub mod config;
 pub mod forks;
 pub mod gossip;
@@ -13,5 +13,13 @@ pub mod peer_authz;
 pub mod peers;
 pub mod propagation_delay;
 pub mod recovery;
+pub mod router;
+pub mod sealing;
+mod startup;
 pub mod state_machine;
+mod storage;
 pub mod views;
+
+pub use cluster::{Cluster, NodeStatus, OwnHealth};
+pub use startup::GossipTask;
+pub use storage::{OpenError, Storage, read_keys};

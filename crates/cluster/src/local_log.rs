@@ -1,10 +1,6 @@
 //! What this node writes itself: the one place where it appends, and the parts that do.
 
-mod accesses;
-mod importer;
-mod last_used;
 mod ledger;
-mod proposals;
 
 use std::{
     collections::BTreeSet,
@@ -26,11 +22,6 @@ use crate::{
     views::Views,
 };
 use tidegate_net::platform::Platform;
-
-pub use accesses::of_path;
-pub use importer::run as import;
-pub use last_used::{Usage, run as tell_uses};
-pub use proposals::check as check_proposal;
 
 /// Under which incarnation this store's node writes.
 const INCARNATION: &str = "incarnation";
@@ -57,7 +48,7 @@ pub struct LocalLog {
     writing: Mutex<Writing>,
     ledger: parking_lot::Mutex<Ledger>,
     /// Signs what is written.
-    vouching: OnceLock<Arc<Attestation>>,
+    attestation: OnceLock<Arc<Attestation>>,
 }
 
 /// Draws an incarnation above `latest`. The clock orders those of stores that know nothing of each
@@ -112,18 +103,18 @@ impl LocalLog {
         };
         let sequence = store.position(Origin::Node { node: me, incarnation })?;
         let writing = Writing { incarnation, sequence, told: sequence, pending: Vec::new() };
-        let (writing, vouching) = (Mutex::new(writing), OnceLock::new());
+        let (writing, attestation) = (Mutex::new(writing), OnceLock::new());
         let mut ledger = Ledger::new(bytes_max);
         let _nothing = store.sweep(KEYS.0, KEYS.1, |record| {
             ledger.count(record);
             false
         })?;
-        Ok(Self { me, store, views, gossip, platform, writing, ledger: ledger.into(), vouching })
+        Ok(Self { me, store, views, gossip, platform, writing, ledger: ledger.into(), attestation })
     }
 
     /// From now on what is written is signed.
-    pub fn sign_with(&self, vouching: Arc<Attestation>) {
-        let _the_first = self.attestation.set(vouching);
+    pub fn sign_with(&self, attestation: Arc<Attestation>) {
+        let _the_first = self.attestation.set(attestation);
     }
 
     /// Under which incarnation this node writes.
@@ -174,8 +165,8 @@ impl LocalLog {
             Some(Record { key, value: Some(value), stamp, dot })
         };
         let mut records: Vec<Record> = writes.into_iter().filter_map(record).collect();
-        if let Some(vouching) = self.attestation.get() {
-            vouching.sign_own(&mut records);
+        if let Some(attestation) = self.attestation.get() {
+            attestation.sign_own(&mut records);
         }
         if self.fit(&mut records).map_err(|e| failed(&e))?.is_some() && records.is_empty() {
             let message = "this node has written all that `limits.written_bytes_max` allows: ask another node";

@@ -26,9 +26,12 @@ use tidegate_service::View;
 use tonic::{Request, Status, Streaming};
 
 use crate::{cluster::Cluster, forks, state_machine::joining};
-use tidegate_controllers::membership::rejoin;
 use tidegate_net::connection::PeerIdentity;
 
+/// Maximum number of frames in one request of a rejoining node.
+pub const REJOIN_FRAMES_MAX: usize = 8;
+/// Maximum number of audit block names in one list or request.
+pub const PULL_BLOCKS_MAX: usize = 256;
 /// A peer that has sent nothing for this long is taken for unreachable.
 const SILENCE: Duration = Duration::from_secs(3);
 /// A peer may ask for costly work once in this time, on average.
@@ -81,19 +84,19 @@ fn require(holds: bool, rule: &str) -> Result<(), Status> {
 }
 
 /// A peer's place in the cluster. The directory says it; before there is one, the settings do.
-struct NodeStatus {
+struct Membership {
     member: bool,
     founder: bool,
 }
 
-fn standing(cluster: &Cluster, view: &View, peer: NodeId) -> NodeStatus {
+fn membership(cluster: &Cluster, view: &View, peer: NodeId) -> Membership {
     let known = cluster.config.peers.iter().any(|p| p.node == peer.0);
     if view.directory.cluster().is_none() {
         let founder = cluster.config.founding.as_ref().is_some_and(|f| f.voters.contains(&peer.0));
-        return NodeStatus { member: known || founder, founder };
+        return Membership { member: known || founder, founder };
     }
     let named = view.directory.node(peer.0).is_some();
-    NodeStatus { member: named || known && cluster.attestation.learns(), founder: false }
+    Membership { member: named || known && cluster.attestation.learns(), founder: false }
 }
 
 /// True if a peer votes in a group.
@@ -101,7 +104,7 @@ fn votes(cluster: &Cluster, peer: NodeId, group: GroupId) -> bool {
     let view = cluster.views.load();
     match view.directory.placement(group) {
         Some(_) => view.directory.votes(peer.0, group),
-        None => standing(cluster, &view, peer).founder,
+        None => membership(cluster, &view, peer).founder,
     }
 }
 
@@ -119,7 +122,7 @@ fn check_trusted(view: &View, peer: NodeId) -> Result<(), Status> {
 }
 
 fn check_member(cluster: &Cluster, view: &View, peer: NodeId) -> Result<(), Status> {
-    if standing(cluster, view, peer).member {
+    if membership(cluster, view, peer).member {
         return Ok(());
     }
     Err(Status::permission_denied(format!("{peer} is not a member of this cluster")))
@@ -234,7 +237,7 @@ impl Row for ComeBackRequest {
 
     fn check(&self, _: &Cluster, peer: NodeId) -> Result<(), Status> {
         check_itself(peer, self.node)?;
-        require(self.frames.len() <= rejoin::FRAMES, "it hands over too much at once")
+        require(self.frames.len() <= REJOIN_FRAMES_MAX, "it hands over too much at once")
     }
 }
 
@@ -285,7 +288,7 @@ impl Row for GrantRequest {
 impl Row for PullTrailRequest {
     fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
         require(
-            self.wanted.len() <= tidegate_audit_log::pull::NAMES_MAX,
+            self.wanted.len() <= PULL_BLOCKS_MAX,
             "it wants too many blocks at once",
         )
     }

@@ -1,5 +1,8 @@
 //! The other nodes: two gossip lanes and one channel for calls to each, all behind the link model.
 
+pub mod dial;
+mod raft_stream;
+
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
@@ -16,11 +19,10 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use crate::{
-    peers::raft_stream::{Carrier, RaftLane},
+    peers::{dial::Dialer, raft_stream::{Carrier, RaftLane}},
     views::Views,
 };
 use tidegate_net::{
-    connection::Dialer,
     fault_injection::{
         LinkModel,
         shaper::{Ends, shape, travel},

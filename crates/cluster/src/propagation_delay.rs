@@ -177,9 +177,12 @@ struct State {
 }
 
 impl State {
+    fn is_active(&self) -> bool {
+        self.model.delays() || self.frozen || !self.holds.is_empty()
+    }
+
     fn is_open(&self) -> bool {
-        let idle = !self.model.delays() && !self.frozen && self.holds.is_empty();
-        idle && self.queues.is_empty()
+        !self.is_active() && self.queues.is_empty()
     }
 
     fn is_held(&self, origin: Origin, upto: u64) -> bool {
@@ -231,6 +234,11 @@ impl PropagationDelay {
     pub fn setting(&self) -> (Model, u64, bool) {
         let state = self.state.lock();
         (state.model, state.seed, state.frozen)
+    }
+
+    /// Returns whether the model delays changes, the node is frozen, or positions are held.
+    pub fn is_active(&self) -> bool {
+        self.state.lock().is_active()
     }
 
     /// Lets nothing through, or again what is due.

@@ -10,10 +10,6 @@
 //! 5. *open*: one node begins the new generation by itself, behind the base; then the directory says so, names the voters and evicts who could
 //!    not be reached (`tidegate_model::recovery`).
 
-pub mod conduct;
-pub mod order;
-mod plan;
-pub mod steps;
 
 use std::collections::BTreeMap;
 

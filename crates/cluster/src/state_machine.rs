@@ -164,7 +164,7 @@ pub struct Around {
     pub ended: Vec<u64>,
     /// The greatest apply version that this node knows.
     pub apply_version_max: u32,
-    pub vouching: Arc<Attestation>,
+    pub attestation: Arc<Attestation>,
 }
 
 /// One group's machine.
@@ -182,7 +182,7 @@ pub struct GroupMachine {
     gossip: Gossip,
     metrics: Arc<Metrics>,
     platform: Arc<dyn Platform>,
-    vouching: Arc<Attestation>,
+    attestation: Arc<Attestation>,
     inner: Mutex<Inner>,
     told: Mutex<Told>,
     /// Up to where gossip had brought the group before this node began to vote in it. What the log brings is not published before it has
@@ -255,7 +255,7 @@ impl GroupMachine {
             gossip,
             metrics,
             platform,
-            vouching,
+            attestation,
             ended,
             apply_version_max,
         } = around;
@@ -292,8 +292,8 @@ impl GroupMachine {
             state.absorb_local(key.get(4..).unwrap_or_default(), Some(&value)).map_err(failed)?;
         }
         let inner = Mutex::new(Inner { state, step: None, collected: Clock::default() });
-        vouching.forget(group);
-        vouching
+        attestation.forget(group);
+        attestation
             .remember(group, digests.of([group]).into_iter().map(|(_, digest)| (applied, digest)));
         Ok(Self {
             group,
@@ -306,7 +306,7 @@ impl GroupMachine {
             gossip,
             metrics,
             platform,
-            vouching,
+            attestation,
             inner,
             told: Mutex::default(),
             gossiped,

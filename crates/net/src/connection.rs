@@ -2,163 +2,15 @@
 
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
-use futures::{StreamExt as _, stream::FuturesUnordered};
-use http::Uri;
-use hyper_util::rt::TokioIo;
 use tidegate_replica::NodeId;
-use tonic::{
-    Status,
-    metadata::MetadataMap,
-    transport::{Channel, Endpoint, server::Connected},
-};
-use tower::service_fn;
+use tonic::transport::server::Connected;
 
 use crate::{
     connection_limiter::{ConnectionLimiter, Slot},
-    platform::{BoxFuture, BoxedIo, Listener, Platform},
+    platform::{BoxedIo, Listener, Platform},
     proxy_protocol::{self, Proxies},
     tls::NodeTls,
 };
-use tidegate_cluster::{cluster::Cluster, views::Views};
-
-/// How long one try at a connection may take. Longer than three times the longest round trip on earth.
-const TRY_MAX: Duration = Duration::from_secs(2);
-/// When another try begins beside one that has not come up: what was sent while the network lost everything the kernel sends again only after
-/// one second, then two, then four. So a healed way is found within about this long, and not within the kernel's patience.
-const TRY_EVERY: Duration = Duration::from_millis(500);
-/// How long a connection may take to come up, over all tries.
-const CONNECT_MAX: Duration = Duration::from_secs(6);
-/// A peer that does not answer a keep-alive for this long is dialled anew.
-const KEEP_ALIVE: Duration = Duration::from_secs(1);
-
-/// Makes connections.
-#[derive(Clone, Debug)]
-pub struct Dialer {
-    pub platform: Arc<dyn Platform>,
-    pub tls: Option<NodeTls>,
-    pub views: Arc<Views>,
-    /// The check value of the cluster key.
-    pub key_check: [u8; 8],
-}
-
-/// Stands before the id of the caller's cluster in the user agent of calls between nodes.
-const AGENT: &str = "tidegate-cluster/";
-
-/// Precedes [`PROTOCOL`] and the check value of the caller's cluster key.
-const KEY: &str = "key/";
-/// The version of the peer protocol. It is part of the key check because all builds compare that,
-/// so builds with different protocols reject each other in both directions.
-const PROTOCOL: &str = "v2-";
-/// A node that knows its cluster refuses a caller with another cluster key by this sentence.
-pub const OTHER_KEY: &str = "the cluster has another cluster key";
-
-/// Returns the key check in a request, or an error if the caller speaks another protocol version.
-fn key_check_of(metadata: &MetadataMap) -> Result<Option<&str>, Status> {
-    let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    let word = agent.and_then(|agent| agent.split(' ').find_map(|word| word.strip_prefix(KEY)));
-    let incompatible = || {
-        Status::failed_precondition("incompatible peer protocol: run the same build on both nodes")
-    };
-    word.map(|word| word.strip_prefix(PROTOCOL).ok_or_else(incompatible)).transpose()
-}
-
-/// Rejects a caller that names another protocol version or cluster key. This detects
-/// misconfiguration; peers are authenticated by their certificates.
-pub fn check_key(cluster: &Cluster, metadata: &MetadataMap) -> Result<(), Status> {
-    let theirs = key_check_of(metadata)?;
-    if theirs.is_none_or(|theirs| theirs == hex::encode(cluster.cluster_key.check_value())) {
-        return Ok(());
-    }
-    // Before there is a cluster, neither key is the right one.
-    let knows = cluster.views.load().directory.cluster().is_some();
-    Err(Status::failed_precondition(if knows {
-        OTHER_KEY
-    } else {
-        "the two nodes have different cluster keys"
-    }))
-}
-
-/// The cluster that a caller says he is of. A node that is new knows none yet.
-#[derive(Clone, Debug)]
-pub(crate) struct CallersCluster(Option<String>);
-
-/// What a call between nodes says of its caller's cluster.
-pub fn cluster_of(metadata: &MetadataMap) -> CallersCluster {
-    let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
-    let id = agent.and_then(|agent| agent.strip_prefix(AGENT)?.split(' ').next());
-    CallersCluster(id.filter(|id| !id.is_empty()).map(ToOwned::to_owned))
-}
-
-impl CallersCluster {
-    /// Refuses another cluster than this node's. A stream asks again with each message: the node may have learned since
-    /// which one it is of.
-    pub fn check(&self, cluster: &Cluster) -> Result<(), Status> {
-        let view = cluster.views.load();
-        let (theirs, ours) = (self.0.as_deref(), view.directory.cluster().map(|c| c.id.as_str()));
-        if theirs.is_some() && ours.is_some() && theirs != ours {
-            return Err(Status::failed_precondition("this node is of another cluster"));
-        }
-        Ok(())
-    }
-}
-
-impl Dialer {
-    /// The first of several tries that comes up; a refusal ends them all.
-    async fn dial(&self, node: NodeId, address: &str) -> io::Result<BoxedIo> {
-        let mut tries = FuturesUnordered::new();
-        loop {
-            tries.push(tokio::time::timeout(TRY_MAX, self.try_to_dial(node, address)));
-            let again = tokio::time::sleep(TRY_EVERY);
-            tokio::pin!(again);
-            loop {
-                tokio::select! {
-                    biased;
-                    Some(tried) = tries.next() => {
-                        if let Ok(done) = tried {
-                            return done;
-                        }
-                    }
-                    () = &mut again => break,
-                }
-            }
-        }
-    }
-
-    async fn try_to_dial(&self, node: NodeId, address: &str) -> io::Result<BoxedIo> {
-        let io = self.platform.connect(address).await?;
-        match &self.tls {
-            Some(tls) => tls.dial_peer(io, node).await,
-            None => Ok(io),
-        }
-    }
-
-    /// Opens an HTTP/2 connection to the node that should be at `address`.
-    pub async fn channel(
-        &self,
-        node: NodeId,
-        address: &str,
-    ) -> Result<Channel, tonic::transport::Error> {
-        let dialer = self.clone();
-        let address = address.to_owned();
-        let connector = service_fn(move |_: Uri| {
-            let (dialer, address) = (dialer.clone(), address.clone());
-            Box::pin(async move { dialer.dial(node, &address).await.map(TokioIo::new) })
-                as BoxFuture<io::Result<TokioIo<BoxedIo>>>
-        });
-        let id = Cluster::cluster_id(&self.views.load());
-        let endpoint = Endpoint::from_static("http://peer")
-            .user_agent(format!("{AGENT}{id} {KEY}{PROTOCOL}{}", hex::encode(self.key_check)))?;
-        let endpoint = endpoint
-            .connect_timeout(CONNECT_MAX)
-            .http2_keep_alive_interval(KEEP_ALIVE)
-            .keep_alive_timeout(KEEP_ALIVE)
-            .keep_alive_while_idle(true)
-            .initial_stream_window_size(1 << 20)
-            .initial_connection_window_size(4 << 20);
-        // On the heap: every call to a peer has this in it.
-        Box::pin(async move { endpoint.connect_with_connector(connector).await }).await
-    }
-}
 
 /// Who is at the other end of a connection.
 #[derive(Clone, Debug)]
@@ -369,22 +221,4 @@ pub fn incoming(
         }
     });
     async_stream::stream! { while let Some(connection) = rx.recv().await { yield connection; } }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_peer_with_another_protocol_version_is_rejected() {
-        let check = |key: &str| {
-            let mut metadata = MetadataMap::new();
-            metadata.insert("user-agent", format!("{AGENT}id {key} tonic/0").parse().unwrap());
-            let found = key_check_of(&metadata).map_err(|status| status.code());
-            found.map(|found| found.map(str::to_owned))
-        };
-        assert_eq!(check(&format!("{KEY}{PROTOCOL}00ff")), Ok(Some("00ff".to_owned())));
-        assert_eq!(check("key/00ff"), Err(tonic::Code::FailedPrecondition));
-        assert_eq!(check("key/v99-00ff"), Err(tonic::Code::FailedPrecondition));
-    }
 }

@@ -5,8 +5,6 @@ use std::{collections::BTreeMap, sync::Arc};
 use parking_lot::Mutex;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use tidegate_api::limits::parser_pool::ParserPool;
-
 /// So many of something for each account.
 #[derive(Debug)]
 pub struct FairLimiter {
@@ -91,23 +89,6 @@ impl FairQueue {
         let place = Arc::clone(&self.places).acquire_owned().await.ok()?;
         Some(QueuePermit { _place: place, _account: account })
     }
-}
-
-/// Turns for each kind of work that takes a processor for long, so that no kind waits for another.
-#[derive(Debug, Default)]
-pub struct Heavy {
-    /// Reports, and batches of decisions.
-    pub reports: FairQueue,
-    pub simulations: FairQueue,
-    /// Checks and comparisons of the console's drafts.
-    pub drafts: FairQueue,
-    pub backups: FairQueue,
-    /// Hashes of passwords, which take memory, too.
-    pub hashes: FairQueue,
-    /// The same for people who sign in.
-    pub sign_ins: tidegate_frontend::sign_in::Queue,
-    /// What strangers bring to be read.
-    pub strangers: ParserPool,
 }
 
 #[cfg(test)]

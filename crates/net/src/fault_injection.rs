@@ -3,6 +3,8 @@
 //! It stands in front of every byte that leaves for a peer, gossip and Raft alike, and exists only on a cluster that was
 //! created in development mode. One seed gives one sequence of verdicts for each ordered pair of regions.
 
+pub mod shaper;
+
 use std::{collections::BTreeMap, time::Duration};
 
 use parking_lot::Mutex;

@@ -64,6 +64,10 @@ pub trait Platform: Send + Sync + fmt::Debug + 'static {
     fn tls(&self) -> bool {
         true
     }
+    /// Returns whether work may run on other threads. The simulator is single-threaded.
+    fn has_threads(&self) -> bool {
+        self.tls()
+    }
     /// The node at an address, on a platform without TLS. Peers that it does not name are refused.
     fn node_at(&self, _address: IpAddr) -> Option<NodeId> {
         None
@@ -73,6 +77,13 @@ pub trait Platform: Send + Sync + fmt::Debug + 'static {
     fn engine(&self) -> Option<Arc<dyn Engine>> {
         None
     }
+}
+
+/// Returns 16 bytes from the platform's secure random source.
+pub fn random_id(platform: &dyn Platform) -> [u8; 16] {
+    let mut bytes = [0; 16];
+    platform.entropy(&mut bytes);
+    bytes
 }
 
 /// The real world: TCP, the machine's clocks and the operating system's randomness.

@@ -1,6 +1,6 @@
 //! Mutual TLS between nodes and TLS towards clients: who a certificate says that a peer is.
 
-use std::{io, path::Path, sync::Arc};
+use std::{io, path::{Path, PathBuf}, sync::Arc};
 
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -8,14 +8,25 @@ use rustls::{
     server::WebPkiClientVerifier,
     sign::{CertifiedKey, SingleCertAndKey},
 };
+use serde::{Deserialize, Serialize};
 use tidegate_policy::UnixMillis;
 use tidegate_replica::NodeId;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 use x509_parser::prelude::{FromDer, GeneralName, X509Certificate};
 
-use crate::platform::BoxedIo;
-use tidegate_cluster::config;
-use tidegate_controllers::cert_expiry::Refused;
+use crate::{log_throttle::LogThrottle, platform::BoxedIo};
+
+/// Paths of a node's PEM files: the `[tls]` section of its configuration.
+#[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
+#[serde(deny_unknown_fields)]
+pub struct TlsFiles {
+    /// The cluster's certificate authority.
+    pub ca: PathBuf,
+    /// This node's certificate, with the DNS name `n<node>.<cluster>.tidegate`.
+    pub certificate: PathBuf,
+    /// The certificate's private key.
+    pub key: PathBuf,
+}
 
 /// TLS of one node.
 #[derive(Clone)]
@@ -25,7 +36,7 @@ pub struct NodeTls {
     peers: TlsAcceptor,
     dial: TlsConnector,
     cluster: Arc<str>,
-    refused: Arc<Refused>,
+    rejection_log: Arc<LogThrottle>,
     /// When this node's certificate ends, and the first of the authorities that it trusts.
     pub expires: (Option<UnixMillis>, Option<UnixMillis>),
 }
@@ -66,7 +77,7 @@ pub fn node_name(cluster: &str, node: NodeId) -> String {
 }
 
 impl NodeTls {
-    pub fn load(config: &config::Tls, cluster: &str) -> Result<Self, TlsError> {
+    pub fn load(config: &TlsFiles, cluster: &str) -> Result<Self, TlsError> {
         let unusable = |e: Box<dyn std::error::Error + Send + Sync>| TlsError::Unusable(e);
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
         let mut roots = RootCertStore::empty();
@@ -117,7 +128,7 @@ impl NodeTls {
             peers: TlsAcceptor::from(Arc::new(peers)),
             dial: TlsConnector::from(Arc::new(dial)),
             cluster: cluster.into(),
-            refused: Arc::default(),
+            rejection_log: Arc::default(),
             expires,
         })
     }
@@ -143,7 +154,7 @@ impl NodeTls {
     /// Takes a peer's connection and says which node its certificate names.
     pub async fn accept_peer(&self, io: BoxedIo) -> io::Result<(BoxedIo, NodeId)> {
         let stream = self.peers.accept(io).await;
-        let stream = stream.inspect_err(|e| self.refused.look("a node that calls", e))?;
+        let stream = stream.inspect_err(|e| self.log_rejection("a node that calls", e))?;
         let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
         let node = certificate.and_then(|c| named_node(c, &self.cluster)).ok_or_else(|| {
             io::Error::new(
@@ -159,8 +170,25 @@ impl NodeTls {
         let name =
             ServerName::try_from(node_name(&self.cluster, node)).map_err(io::Error::other)?;
         let stream = self.dial.connect(name, io).await;
-        let stream = stream.inspect_err(|e| self.refused.look(&format!("node {node}"), e))?;
+        let stream = stream.inspect_err(|e| self.log_rejection(&format!("node {node}"), e))?;
         Ok(Box::new(stream))
+    }
+
+    /// Logs a handshake that failed on the peer's certificate. Without this, nodes that reject
+    /// each other's certificates look like a network partition.
+    fn log_rejection(&self, peer: &str, error: &io::Error) {
+        let Some(why) = rejection_reason(error) else { return };
+        if self.rejection_log.is_due() {
+            tracing::warn!("the certificate of {peer} is refused: {why}");
+        }
+    }
+}
+
+/// Returns why a certificate was rejected, if that is what failed the handshake.
+fn rejection_reason(error: &io::Error) -> Option<String> {
+    match error.get_ref()?.downcast_ref()? {
+        rustls::Error::InvalidCertificate(why) => Some(why.to_string()),
+        _ => None,
     }
 }
 
@@ -181,4 +209,46 @@ fn named_node(certificate: &CertificateDer<'_>, cluster: &str) -> Option<NodeId>
         }
         _ => None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair, date_time_ymd};
+
+    use super::*;
+
+    /// Loads TLS for a node whose certificate expires at the end of `year`.
+    fn node(folder: &Path, ca: &Issuer<'_, KeyPair>, number: u64, year: i32) -> NodeTls {
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new(vec![format!("n{number}.test.tidegate")]).unwrap();
+        params.not_after = date_time_ymd(year, 12, 31);
+        let [certificate, private] = ["pem", "key"].map(|e| folder.join(format!("{number}.{e}")));
+        std::fs::write(&certificate, params.signed_by(&key, ca).unwrap().pem()).unwrap();
+        std::fs::write(&private, key.serialize_pem()).unwrap();
+        let tls = TlsFiles { ca: folder.join("ca.pem"), certificate, key: private };
+        NodeTls::load(&tls, "test").unwrap()
+    }
+
+    #[tokio::test]
+    async fn an_expired_certificate_is_reported_in_both_directions() {
+        let folder = tempfile::tempdir().unwrap();
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::default();
+        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+        let ca = params.self_signed(&key).unwrap();
+        std::fs::write(folder.path().join("ca.pem"), ca.pem()).unwrap();
+        let ca = Issuer::new(params, key);
+        let expired = node(folder.path(), &ca, 1, 2001);
+        let good = node(folder.path(), &ca, 2, 4000);
+        for (dials, to, accepts) in [(&good, 1, &expired), (&expired, 2, &good)] {
+            let (near, far) = tokio::io::duplex(1 << 16);
+            let (dialled, accepted) = tokio::join!(
+                dials.dial_peer(Box::new(near), NodeId(to)),
+                accepts.accept_peer(Box::new(far)),
+            );
+            let errors = [dialled.err(), accepted.err()];
+            let why: Vec<_> = errors.iter().flatten().filter_map(rejection_reason).collect();
+            assert!(matches!(&why[..], [why] if why.contains("expired")), "{errors:?}");
+        }
+    }
 }

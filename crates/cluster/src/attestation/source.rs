@@ -11,7 +11,7 @@ use super::{Attestation, BatchProof};
 /// A store, and what is known of who vouches for what is in it.
 pub struct Vouched<'a> {
     pub store: &'a NodeStore,
-    pub vouching: &'a Attestation,
+    pub attestation: &'a Attestation,
 }
 
 fn key(group: GroupId) -> Bytes {
@@ -19,7 +19,7 @@ fn key(group: GroupId) -> Bytes {
 }
 
 /// Notes in the batch that brings a group to a position what vouches for its state there.
-pub(crate) fn put_head(batch: &mut Batch, origin: Origin, position: u64, proof: &Bytes) {
+pub fn put_head(batch: &mut Batch, origin: Origin, position: u64, proof: &Bytes) {
     let Some(group) = origin.group() else { return };
     let mut row = BytesMut::with_capacity(21 + proof.len());
     row.put_slice(&origin.to_bytes());

@@ -71,7 +71,7 @@ pub(crate) fn vouching_with(
 }
 
 /// What node `me` signs and verifies with, in a cluster where these nodes' keys are known.
-fn vouching(me: u64, known: &[u64]) -> Attestation {
+fn attestation(me: u64, known: &[u64]) -> Attestation {
     let platform: Arc<dyn Platform> = Arc::new(TokioPlatform::new());
     let views = Arc::new(Views::new(view_with_keys(known), Arc::clone(&platform)));
     vouching_with(NodeId(me), &views, &platform)
@@ -95,7 +95,7 @@ fn frame(after: u64, name: &str) -> Frame {
 
 /// Three frames as the voter signs them.
 fn signed() -> Vec<Frame> {
-    let voter = vouching(VOTER, &ALL);
+    let voter = attestation(VOTER, &ALL);
     let mut frames: Vec<Frame> =
         (0..).zip(["ada", "bob", "cyd"]).map(|(after, name)| frame(after, name)).collect();
     voter.remember(GROUP, [(1, [1; 32]), (2, [2; 32]), (3, [3; 32])]);
@@ -123,7 +123,7 @@ fn why(victim: &Attestation, message: Message) -> String {
 
 #[test]
 fn frames_of_one_step_can_be_passed_on_one_by_one_and_are_verified_once() {
-    let victim = vouching(VICTIM, &ALL);
+    let victim = attestation(VICTIM, &ALL);
     for frame in signed().into_iter().rev() {
         assert_eq!(refused(&victim, push(frame)), None);
     }
@@ -131,7 +131,7 @@ fn frames_of_one_step_can_be_passed_on_one_by_one_and_are_verified_once() {
 
 #[test]
 fn no_part_of_a_signed_frame_can_be_altered() {
-    let victim = vouching(VICTIM, &ALL);
+    let victim = attestation(VICTIM, &ALL);
     let genuine = signed().remove(1);
     let alter = |change: &dyn Fn(&mut Frame)| {
         let mut frame = genuine.clone();
@@ -169,8 +169,8 @@ fn no_part_of_a_signed_frame_can_be_altered() {
 /// It signs with its own key, or says that a voter did.
 #[test]
 fn who_does_not_vote_signs_for_no_group() {
-    let victim = vouching(VICTIM, &ALL);
-    let taken = vouching(TAKEN, &ALL);
+    let victim = attestation(VICTIM, &ALL);
+    let taken = attestation(TAKEN, &ALL);
     taken.remember(GROUP, [(1, [1; 32])]);
     let mut frames = [frame(0, "eve")];
     taken.sign_frames(GROUP, &mut frames);
@@ -189,8 +189,8 @@ fn who_does_not_vote_signs_for_no_group() {
 
 #[test]
 fn a_state_is_vouched_for_at_one_position_and_no_other() {
-    let victim = vouching(VICTIM, &ALL);
-    let voter = vouching(VOTER, &ALL);
+    let victim = attestation(VICTIM, &ALL);
+    let voter = attestation(VOTER, &ALL);
     voter.remember(GROUP, [(5, [5; 32])]);
     let Proof::There(proof) = voter.sign_state(GROUP, ORIGIN, 5) else { panic!("not signed") };
     assert_eq!(voter.sign_state(GROUP, ORIGIN, 4), Proof::Missing, "it is not remembered");
@@ -220,7 +220,7 @@ fn a_tombstone_opens_no_epoch() {
     let key = Key::User(7, "nobody".to_owned()).encode_at(999);
     let records = vec![Record { key, value: None, ..record(1, "") }];
     assert_eq!(
-        why(&vouching(VICTIM, &ALL), page(Frame { records, ..frame_upto(5) })),
+        why(&attestation(VICTIM, &ALL), page(Frame { records, ..frame_upto(5) })),
         "g1.0:1 has another epoch's key"
     );
 }
@@ -249,8 +249,8 @@ fn own_frame(records: Vec<Record>) -> Frame {
 
 #[test]
 fn what_a_node_writes_is_believed_from_anybody_and_can_be_altered_by_nobody() {
-    let victim = vouching(VICTIM, &ALL);
-    let writer = vouching(VOTER, &ALL);
+    let victim = attestation(VICTIM, &ALL);
+    let writer = attestation(VOTER, &ALL);
     let mut records = vec![own(VOTER, 4, "q1"), own(VOTER, 4, "q2"), own(VOTER, 4, "q3")];
     writer.sign_own(&mut records);
     for record in &records {
@@ -287,19 +287,19 @@ fn what_a_node_writes_is_believed_from_anybody_and_can_be_altered_by_nobody() {
 
 #[test]
 fn the_writer_itself_is_believed_before_it_has_a_key() {
-    let victim = vouching(VICTIM, &[VOTER]);
+    let victim = attestation(VICTIM, &[VOTER]);
     let frame = own_frame(vec![own(TAKEN, 1, "q")]);
     assert_eq!(refused(&victim, push(frame.clone())), None, "its certificate vouches");
     assert_eq!(victim.check(NodeId(VOTER), &mut page(frame.clone())), Ok(()), "so does a voter");
     let told = victim.check(NodeId(2), &mut page(frame)).unwrap_err();
     assert!(told.why.unwrap().ends_with("is not signed"), "a third one's word is none");
-    let nobody = vouching(VICTIM, &[]);
+    let nobody = attestation(VICTIM, &[]);
     assert_eq!(refused(&nobody, push(self::frame(0, "ada"))), None, "nobody signs yet");
 }
 
 #[test]
 fn a_signed_value_reads_as_it_did_before() {
-    let writer = vouching(VOTER, &ALL);
+    let writer = attestation(VOTER, &ALL);
     let quarantine = tidegate_model::region::Quarantine {
         id: "q".to_owned(),
         account: 7,
@@ -322,7 +322,7 @@ mod release {
     #[ignore = "release check"]
     #[expect(clippy::disallowed_methods, clippy::cast_precision_loss, reason = "it measures")]
     fn costs() {
-        let (voter, victim) = (vouching(VOTER, &ALL), vouching(VICTIM, &ALL));
+        let (voter, victim) = (attestation(VOTER, &ALL), attestation(VICTIM, &ALL));
         let rounds = 500_u64;
         let time = |what: &str, work: &mut dyn FnMut(u64)| {
             let began = std::time::Instant::now();

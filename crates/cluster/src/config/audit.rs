@@ -5,7 +5,7 @@ use std::{collections::BTreeSet, path::PathBuf};
 use serde::{Deserialize, Serialize};
 
 use super::ConfigError;
-use tidegate_audit_log::log::Target;
+pub use super::sink_target::Target;
 
 /// The section `[audit]`. The trail can't be switched off.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
@@ -120,6 +120,13 @@ pub struct Sink {
     /// True if syslog or a webhook gets alarms alone.
     #[serde(default)]
     pub alarms_only: bool,
+}
+
+impl From<&Sink> for Target {
+    fn from(sink: &Sink) -> Self {
+        let Sink { name, kind, address, region, access_key_id, alarms_only, .. } = sink.clone();
+        Self { name, kind, address, region, access_key_id, secret: String::new(), alarms_only }
+    }
 }
 
 impl Audit {

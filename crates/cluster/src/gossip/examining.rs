@@ -9,7 +9,7 @@ use tidegate_replica::{GroupId, NodeId};
 
 use super::Driver;
 use crate::attestation::Vouched;
-use tidegate_controllers::consistency_check::{Examined, Verdict};
+use crate::gossip::{Examined, Verdict};
 
 /// The pause between two checks of all groups.
 const EXAMINE_EVERY: Duration = Duration::from_secs(1);
@@ -81,7 +81,7 @@ impl Driver {
         if is_partial || self.replica.votes_in(group) {
             return None;
         }
-        let source = Vouched { store: &self.store, vouching: &self.attestation };
+        let source = Vouched { store: &self.store, attestation: &self.attestation };
         let (signer, signed) = source.signed_state(group)?;
         Some((signer, signed[..] == self.digests.after(group, &[])))
     }

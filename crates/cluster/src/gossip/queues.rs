@@ -1,6 +1,6 @@
 //! What waits for the driver: what nodes write in a queue of its own, ahead of all else.
 
-use tidegate_replica::{FairQueue, Frame, QueuePermit, Weight};
+use tidegate_replica::{Turns, Frame, Turn, Weight};
 use tokio::sync::mpsc;
 
 #[cfg(doc)]
@@ -9,11 +9,11 @@ use super::Input;
 
 /// What [`Driver::run`] empties.
 #[derive(Debug)]
-pub(crate) struct Queues {
+pub struct Queues {
     pub(super) urgent: mpsc::Receiver<Input>,
     pub(super) rest: mpsc::Receiver<Input>,
     /// Whose turn it is.
-    pub(super) turns: FairQueue,
+    pub(super) turns: Turns,
 }
 
 impl Queues {
@@ -21,9 +21,9 @@ impl Queues {
     pub(super) fn next(&mut self) -> Option<Input> {
         let turn = self.turns.next(!self.urgent.is_empty(), !self.rest.is_empty());
         let (queue, urgent) = match turn {
-            QueuePermit::Urgent => (&mut self.urgent, true),
-            QueuePermit::Rest => (&mut self.rest, false),
-            QueuePermit::Ends => return None,
+            Turn::Urgent => (&mut self.urgent, true),
+            Turn::Rest => (&mut self.rest, false),
+            Turn::Ends => return None,
         };
         let input = queue.try_recv().ok()?;
         self.turns.took(urgent, input.weight());

@@ -56,14 +56,14 @@ async fn driver() -> (Driver, Gossip, Queues) {
         1 << 28,
     );
     let lane = Arc::new(lane.await.unwrap());
-    let vouching = Arc::new(Attestation::alone(Arc::clone(&views), Arc::clone(&platform)));
+    let attestation = Arc::new(Attestation::alone(Arc::clone(&views), Arc::clone(&platform)));
     let driver = Driver {
         replica,
         gossip: gossip.clone(),
         store,
         views,
         digests: Arc::new(Digests::keyed([0; 32])),
-        gate: Arc::new(PropagationDelay::new(ME)),
+        propagation_delay: Arc::new(PropagationDelay::new(ME)),
         peers,
         platform,
         metrics: Arc::new(Metrics::new()),
@@ -75,7 +75,7 @@ async fn driver() -> (Driver, Gossip, Queues) {
         collection: Collection::new(Duration::from_secs(60)),
         collecting: Clock::default(),
         lane,
-        vouching,
+        attestation,
         forgotten: false,
         answers: VecDeque::new(),
         tended: Duration::ZERO,

@@ -17,7 +17,7 @@ impl Driver {
             tracing::debug!(%from, "records were set aside: the disk is nearly full");
             return;
         }
-        let records = Vouched { store: &self.store, vouching: &self.attestation };
+        let records = Vouched { store: &self.store, attestation: &self.attestation };
         self.replica.receive(now, from, message, &records);
     }
 
@@ -30,7 +30,7 @@ impl Driver {
     /// Sends one page.
     pub(super) fn answer_on(&mut self) {
         if let Some(answer) = self.answers.pop_front() {
-            let records = Vouched { store: &self.store, vouching: &self.attestation };
+            let records = Vouched { store: &self.store, attestation: &self.attestation };
             self.replica.answer_on(answer, &records);
         }
     }
@@ -78,7 +78,7 @@ impl Driver {
                 genuine = true;
             }
         }
-        let records = Vouched { store: &self.store, vouching: &self.attestation };
+        let records = Vouched { store: &self.store, attestation: &self.attestation };
         self.replica.checked(now, state, genuine, &records);
         Ok(())
     }

@@ -12,9 +12,8 @@ use tidegate_replica::{Clock, Continuation, Dot, Frame, GroupId, Message, NodeId
 use tidegate_service::View;
 use tonic::{Status, metadata::MetadataValue};
 
-use super::{check_trusted, standing};
+use super::{check_trusted, membership};
 use crate::{attestation::Refused, cluster::Cluster, forks, gossip::Input, peers::EVICTED};
-use tidegate_controllers::membership::voter_admission::generation;
 
 /// A peer may know so many groups, or generations of the directory, that have not arrived here.
 pub(super) const UNHEARD_OF: usize = 64;
@@ -42,12 +41,12 @@ pub fn exists(cluster: &Cluster, view: &View, origin: Origin) -> bool {
     match origin {
         // The directory's next generation is what tells of a recovery.
         Origin::Group { group: GroupId::DIRECTORY, generation: theirs } => {
-            theirs.saturating_sub(generation(cluster, view, GroupId::DIRECTORY)) as usize
+            theirs.saturating_sub(cluster.generation(view, GroupId::DIRECTORY)) as usize
                 <= UNHEARD_OF
         }
         Origin::Group { group, generation: theirs } => {
             directory.placement(group).is_some()
-                && (theirs == 0 || theirs <= generation(cluster, view, group))
+                && (theirs == 0 || theirs <= cluster.generation(view, group))
         }
         Origin::Node { node, .. } => {
             (directory.node(node.0).is_some() || directory.departed(node.0).is_some())
@@ -184,7 +183,7 @@ pub fn admit(cluster: &Cluster, from: NodeId, bytes: Bytes) -> Result<Option<Inp
     let view = cluster.views.load();
     check_trusted(&view, from)?;
     check_not_evicted(&view, from)?;
-    if !standing(cluster, &view, from).member {
+    if !membership(cluster, &view, from).member {
         // Its registration may be on its way, so its stream stays.
         return Ok(None);
     }

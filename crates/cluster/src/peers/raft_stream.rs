@@ -14,7 +14,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::peers::{CallError, PEER_MESSAGE_MAX};
-use tidegate_net::connection::Dialer;
+use super::dial::Dialer;
 
 /// Messages that may wait for the stream to one peer. Past it the sender is told at once.
 const WAITING_MAX: usize = 1_024;

@@ -17,24 +17,24 @@ fn at(seconds: u64) -> Duration {
 }
 
 /// Groups and positions that may be published at a time.
-fn due(gate: &PropagationDelay, now: Duration) -> Vec<(u32, u64)> {
+fn due(delay: &PropagationDelay, now: Duration) -> Vec<(u32, u64)> {
     let positions = |a: Arrived| {
         let of = a.positions.iter().map(|(o, n)| (o.group().map_or(0, |g| g.0), n));
         of.collect::<Vec<_>>()
     };
-    gate.due(now).into_iter().flat_map(positions).collect()
+    delay.due(now).into_iter().flat_map(positions).collect()
 }
 
 #[test]
 fn without_a_model_everything_passes_as_it_came() {
-    let gate = PropagationDelay::new(ME);
+    let delay = PropagationDelay::new(ME);
     let both = Arrived {
         positions: Clock::from_iter([(origin(1), 3), (origin(2), 4)]),
         ..Arrived::default()
     };
-    gate.take(at(0), both.clone());
-    assert_eq!(gate.due(at(0)), [both], "in one step");
-    assert_eq!(due(&gate, at(0)), []);
+    delay.take(at(0), both.clone());
+    assert_eq!(delay.due(at(0)), [both], "in one step");
+    assert_eq!(due(&delay, at(0)), []);
 }
 
 #[test]
@@ -79,55 +79,55 @@ fn a_seed_gives_the_same_times_and_another_others() {
 
 #[test]
 fn a_group_keeps_its_order_and_groups_do_not_wait_for_each_other() {
-    let gate = PropagationDelay::new(ME);
-    gate.set(Model::WorstLegalOrder, 3);
+    let delay = PropagationDelay::new(ME);
+    delay.set(Model::WorstLegalOrder, 3);
     for sequence in 1..=20 {
-        gate.take(at(0), arrived(1, sequence));
-        gate.take(at(0), arrived(2, sequence));
+        delay.take(at(0), arrived(1, sequence));
+        delay.take(at(0), arrived(2, sequence));
     }
-    let early = due(&gate, at(0));
-    let late = due(&gate, at(10));
+    let early = due(&delay, at(0));
+    let late = due(&delay, at(10));
     let all: Vec<_> = early.iter().chain(&late).copied().collect();
     for group in [1, 2] {
         let of: Vec<u64> = all.iter().filter(|(g, _)| *g == group).map(|(_, n)| *n).collect();
         assert_eq!(of, (1..=20).collect::<Vec<_>>());
     }
     assert!(!late.is_empty());
-    gate.take(at(20), arrived(3, 1));
-    gate.set(Model::Instant, 0);
-    assert_eq!(due(&gate, at(20)), [(3, 1)], "what waits is due at once");
+    delay.take(at(20), arrived(3, 1));
+    delay.set(Model::Instant, 0);
+    assert_eq!(due(&delay, at(20)), [(3, 1)], "what waits is due at once");
 }
 
 #[test]
 fn a_frozen_gate_lets_through_only_what_is_released() {
-    let gate = PropagationDelay::new(ME);
-    gate.freeze(true);
+    let delay = PropagationDelay::new(ME);
+    delay.freeze(true);
     for sequence in 1..=3 {
-        gate.take(at(0), arrived(1, sequence));
+        delay.take(at(0), arrived(1, sequence));
     }
-    assert_eq!(due(&gate, at(100)), []);
-    gate.release(&Clock::from_iter([(origin(1), 2)]));
-    assert_eq!(due(&gate, at(100)), [(1, 1), (1, 2)]);
+    assert_eq!(due(&delay, at(100)), []);
+    delay.release(&Clock::from_iter([(origin(1), 2)]));
+    assert_eq!(due(&delay, at(100)), [(1, 1), (1, 2)]);
     let (group, records) = (GroupId(1), Vec::new());
-    assert_eq!(gate.held(), [Held { group, sequence: 3, due: at(0), held: true, records }]);
-    gate.freeze(false);
-    assert_eq!(due(&gate, at(100)), [(1, 3)]);
-    gate.take(at(101), arrived(1, 4));
-    assert_eq!(due(&gate, at(101)), [(1, 4)], "and is open again");
+    assert_eq!(delay.held(), [Held { group, sequence: 3, due: at(0), held: true, records }]);
+    delay.freeze(false);
+    assert_eq!(due(&delay, at(100)), [(1, 3)]);
+    delay.take(at(101), arrived(1, 4));
+    assert_eq!(due(&delay, at(101)), [(1, 4)], "and is open again");
 }
 
 #[test]
 fn one_change_is_held_and_what_follows_it_waits() {
-    let gate = PropagationDelay::new(ME);
+    let delay = PropagationDelay::new(ME);
     let second = Clock::from_iter([(origin(1), 2)]);
-    gate.hold(&second, &Clock::from_iter([(origin(1), 1)])).unwrap();
+    delay.hold(&second, &Clock::from_iter([(origin(1), 1)])).unwrap();
     for sequence in 1..=3 {
-        gate.take(at(0), arrived(1, sequence));
+        delay.take(at(0), arrived(1, sequence));
     }
-    gate.take(at(0), arrived(2, 9));
-    assert_eq!(due(&gate, at(100)), [(1, 1), (2, 9)]);
-    gate.release(&second);
-    assert_eq!(due(&gate, at(100)), [(1, 2), (1, 3)]);
-    let late = gate.hold(&second, &Clock::from_iter([(origin(1), 3)]));
+    delay.take(at(0), arrived(2, 9));
+    assert_eq!(due(&delay, at(100)), [(1, 1), (2, 9)]);
+    delay.release(&second);
+    assert_eq!(due(&delay, at(100)), [(1, 2), (1, 3)]);
+    let late = delay.hold(&second, &Clock::from_iter([(origin(1), 3)]));
     assert_eq!(late, Err(DecidesAlready { origin: origin(1), position: 2 }));
 }

@@ -59,7 +59,7 @@ fn opened(store: NodeStore, applied: u64, ended: &[u64]) -> io::Result<Rig> {
     let views = Arc::new(Views::new(view, Arc::clone(&platform)));
     let (gossip, _queues) = Gossip::new();
     let metrics = Arc::new(Metrics::new());
-    let vouching = Arc::new(Attestation::alone(Arc::clone(&views), Arc::clone(&platform)));
+    let attestation = Arc::new(Attestation::alone(Arc::clone(&views), Arc::clone(&platform)));
     let around = Around {
         store: store.clone(),
         views: Arc::clone(&views),
@@ -69,7 +69,7 @@ fn opened(store: NodeStore, applied: u64, ended: &[u64]) -> io::Result<Rig> {
         platform,
         ended: ended.to_vec(),
         apply_version_max: tidegate_model::version::APPLY_VERSION,
-        vouching,
+        attestation,
     };
     let machine = GroupMachine::open(GROUP, applied, around)?;
     Ok(Rig { store, views, machine })

@@ -23,7 +23,6 @@ use crate::{
     platform::{BoxedIo, Platform},
     tls::TlsError,
 };
-use tidegate_cluster::config;
 
 /// How long a document may take, from its name to its last byte.
 const FETCH_MAX: Duration = Duration::from_secs(5);
@@ -108,13 +107,6 @@ fn place(url: &str, development: bool) -> Result<Place, FetchError> {
 }
 
 impl Fetcher {
-    pub(super) fn new(
-        settings: &config::Federation,
-        platform: Arc<dyn Platform>,
-    ) -> Result<Self, TlsError> {
-        Self::trusting(settings.ca.as_deref(), settings.private_providers, platform)
-    }
-
     /// A fetcher that also trusts the authorities of a PEM file. `private`: it may dial private networks.
     pub fn trusting(
         ca: Option<&std::path::Path>,
@@ -186,7 +178,7 @@ impl Fetcher {
     }
 
     /// The document at a URL. `thumbprints`: of certificates that are trusted besides.
-    pub(super) async fn get(
+    pub async fn get(
         &self,
         url: &str,
         thumbprints: &[String],
@@ -196,7 +188,7 @@ impl Fetcher {
     }
 
     /// The same, or the answer to a form.
-    pub(super) async fn request(
+    pub async fn request(
         &self,
         url: &str,
         post: Option<Post>,

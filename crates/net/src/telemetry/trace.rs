@@ -57,6 +57,10 @@ pub fn follow(span: &Span, traceparent: Option<&str>) {
     }
 }
 
+/// The crates whose spans are exported as traces.
+const SPAN_FILTER: &str = "off,tidegate_net=info,tidegate_cluster=info,tidegate_audit_log=info,\
+    tidegate_controllers=info,tidegate_api=info,tidegate_frontend=info,tidegate_node=info";
+
 /// Keeps traces flowing; dropping it sends what is left.
 #[derive(Debug)]
 pub struct Telemetry {
@@ -77,7 +81,7 @@ impl Drop for Telemetry {
 /// `filter` is in the words of `RUST_LOG`. A process installs once; later calls change nothing.
 pub fn install(filter: &str, json: bool, otlp_endpoint: &str, service: &str) -> Telemetry {
     // Spans have a filter of their own: a log that is quiet must not make the traces empty.
-    let spans = || EnvFilter::new("off,tidegate_node=info");
+    let spans = || EnvFilter::new(SPAN_FILTER);
     let filter = || EnvFilter::try_new(filter).unwrap_or_else(|_| EnvFilter::new("info"));
     let colours = std::io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let log = tracing_subscriber::fmt::layer().with_writer(std::io::stderr).with_ansi(colours);

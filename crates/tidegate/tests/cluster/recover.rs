@@ -274,7 +274,7 @@ async fn new_voters_of_a_recovered_directory_may_stop_before_its_snapshot_arrive
     eventually("one node votes", async || settled(&cluster, 4, &[3]).await).await;
 
     // Node 1 founded the cluster and comes back as a reader. Node 6 is new.
-    let filter = "warn,openraft=off,tidegate_node::machine=info";
+    let filter = "warn,openraft=off,tidegate_cluster::state_machine=info";
     cluster.environment.push(("TIDEGATE_LOG".to_owned(), filter.to_owned()));
     cluster.start(1);
     let sixth = cluster.join_by(3, 6, "eu-central-1").await;

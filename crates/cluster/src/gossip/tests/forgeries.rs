@@ -5,7 +5,7 @@ use tidegate_replica::{Continuation, Proof, Records as _};
 
 use super::*;
 use crate::attestation::{Vouched, tests as keys};
-use tidegate_controllers::consistency_check::{Examined, Verdict};
+use crate::gossip::{Examined, Verdict};
 
 const GROUP: GroupId = GroupId(1);
 const ORIGIN: Origin = Origin::Group { group: GROUP, generation: 0 };
@@ -28,7 +28,7 @@ fn vouched(driver: &Driver, records: &[Record], position: u64) -> Bytes {
     let change = |new: &Record| tidegate_store::Change { old: None, new: new.clone() };
     digests.change(&records.iter().map(change).collect::<Vec<_>>());
     voter.remember(GROUP, digests.of([GROUP]).into_iter().map(|(_, digest)| (position, digest)));
-    let source = Vouched { store: &driver.store, vouching: &voter };
+    let source = Vouched { store: &driver.store, attestation: &voter };
     let Proof::There(proof) = source.proof(ORIGIN, position) else { panic!("not signed") };
     proof
 }
@@ -118,7 +118,7 @@ async fn a_state_is_taken_as_its_voters_had_it_or_not_at_all() {
     assert!(!answers(&mut driver, vec![ada.clone(), bob.clone()], 3, &proof).await);
     // The genuine state is taken even from there, and can be passed on.
     assert!(answers(&mut driver, vec![ada, bob], 2, &proof).await);
-    let source = Vouched { store: &driver.store, vouching: &driver.attestation };
+    let source = Vouched { store: &driver.store, attestation: &driver.attestation };
     assert_eq!(source.proof(ORIGIN, 2), Proof::There(proof.clone()));
     assert_eq!(source.proof(ORIGIN, 1), Proof::Missing);
     // An older state leads from where this node is to nowhere.

@@ -6,14 +6,14 @@ use bytes::Bytes;
 use tidegate_model::{Command, Envelope, SetQuota, command::caller_kind};
 use tidegate_policy::AccountId;
 use tidegate_service::{
-    Caller, Reason, ServiceError, View, account_arn, check_foreign_lift, check_ready, is_operator,
+    Caller, Reason, ServiceError, View, account_arn, check_foreign_lift, check_standing, is_operator,
 };
 
 use crate::cluster::Cluster;
 
 /// Refuses a proposal whose caller is contained as this node has it, and a lift whose caller may not. Whom this node does not know it leaves
 /// to apply, but for lifts and quotas: those of another account's operator nobody else looks at.
-pub fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError> {
+pub(super) fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError> {
     // What can't be read is refused when it is applied.
     let Ok(envelope) = Envelope::from_bytes(bytes) else { return Ok(()) };
     let Some(reference) = envelope.caller.clone().filter(|c| c.kind != caller_kind::SYSTEM) else {
@@ -38,7 +38,7 @@ pub fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError> {
         return unknown();
     };
     let Ok(resolved) = state.resolve(&reference, now.0) else { return unknown() };
-    check_ready(&view, state, &reference, &resolved, now)?;
+    check_standing(&view, state, &reference, &resolved, now)?;
     if !crosses_accounts {
         return Ok(());
     }

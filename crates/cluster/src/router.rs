@@ -1,0 +1,328 @@
+//! Routes proposals and linearizable reads to the leader of a Raft group.
+//!
+//! The router has no per-request state: it takes an encoded log entry and a timeout, and retries
+//! across voters for as long as a retry cannot apply the entry twice.
+
+mod precheck;
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message as _;
+use tidegate_consensus::{Group, ProposeError, ReadError};
+use tidegate_model::{
+    Envelope, Outcome,
+    command::{ReplyBox, caller_kind},
+};
+use tidegate_policy::AccountId;
+use tidegate_proto::peer::v1::{
+    ForwardRequest, GroupPosition, ReadIndexRequest, forward_response::Result as Forwarded,
+};
+use tidegate_replica::{Clock, GroupId, NodeId, Origin};
+use tidegate_service::{Reason, ServiceError};
+use tonic::Code;
+
+use crate::{cluster::Cluster, forks, peers::CallError};
+
+/// Pause between two rounds of looking for a leader.
+pub const LEADER_RETRY: Duration = Duration::from_millis(40);
+/// Longest pause before retrying at a group that an account is migrating away from.
+const MIGRATION_RETRY: Duration = Duration::from_millis(250);
+/// Timeout of one attempt at one voter.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a client's proposal waits for a group that reports no leader. Elections take far less.
+const LEADERLESS_MAX: Duration = Duration::from_secs(5);
+
+/// An encoded log entry, and the properties that determine how it is retried.
+#[derive(Clone, Debug)]
+pub struct Proposal {
+    /// The encoded [`Envelope`].
+    pub entry: Bytes,
+    /// Whether the cluster itself is the caller. Such proposals wait out a leaderless group.
+    pub is_system: bool,
+    /// Whether the envelope has a request id, so that it is safe to retry after an unknown outcome.
+    pub is_idempotent: bool,
+}
+
+/// Why one attempt to propose at one node failed.
+#[derive(Debug)]
+pub enum ProposeFailure {
+    /// Another node may be the leader. Nothing was changed.
+    NotLeader(Option<NodeId>),
+    /// The voter knows no leader, or leads without a quorum. Nothing was changed.
+    Leaderless,
+    /// There was no response; the entry may have taken effect.
+    Unknown,
+    /// The entry was rejected before it reached the log. Nothing was changed.
+    Rejected(ServiceError),
+}
+
+/// Returns the error for a group that has no leader or no quorum.
+pub fn no_quorum(group: GroupId) -> ServiceError {
+    ServiceError::new(
+        Reason::NoQuorum,
+        format!("group {group} has no leader, or its leader no quorum; nothing was changed"),
+    )
+}
+
+/// Returns the error for a proposal that may still take effect.
+pub fn unknown_outcome(group: GroupId) -> ServiceError {
+    let message = format!(
+        "no outcome from group {group} in time: the change may yet take effect; retry under the same request id"
+    );
+    ServiceError::new(Reason::UnknownOutcome, message)
+}
+
+impl Cluster {
+    /// Whom to ask about a group, the likeliest leader first.
+    pub fn candidates(&self, group: GroupId) -> Vec<NodeId> {
+        let view = self.views.load();
+        let mut voters: Vec<NodeId> = match view.directory.placement(group) {
+            Some(placement) => placement.speakers().map(NodeId).collect(),
+            None => self
+                .config
+                .founding
+                .iter()
+                .flat_map(|f| f.voters.iter().map(|v| NodeId(*v)))
+                .collect(),
+        };
+        if let Some(seed) = self.recoveries.seed(&view, group) {
+            // The directory does not name it yet.
+            voters.push(seed);
+        }
+        let known = self
+            .group(group)
+            .and_then(|g| g.leader())
+            .or_else(|| self.leaders.read().get(&group).copied());
+        voters.sort_by_key(|v| (Some(*v) != known, *v));
+        voters
+    }
+
+    /// Submits a proposal to the group's leader. Returns its log index and its outcome, which may
+    /// be a rejection by the state machine.
+    ///
+    /// # Errors
+    /// [`Reason::UnknownOutcome`] if the entry may still take effect; otherwise nothing changed.
+    pub async fn submit(
+        &self,
+        group: GroupId,
+        proposal: &Proposal,
+        timeout: Duration,
+    ) -> Result<(u64, Outcome), ServiceError> {
+        forks::check(self, group)?;
+        let deadline = self.platform.monotonic() + timeout;
+        // Whether an earlier attempt may still take effect.
+        let mut in_doubt = false;
+        let timed_out = |in_doubt| if in_doubt { unknown_outcome(group) } else { no_quorum(group) };
+        let mut leaderless_since = None;
+        loop {
+            for node in self.candidates(group) {
+                let left = deadline.saturating_sub(self.platform.monotonic());
+                if left.is_zero() {
+                    return Err(timed_out(in_doubt));
+                }
+                let entry = proposal.entry.clone();
+                match self.propose_at(node, group, entry, left.min(ATTEMPT_TIMEOUT)).await {
+                    Ok((index, outcome)) => {
+                        self.leaders.write().insert(group, node);
+                        let outcome = Outcome::decode(outcome)
+                            .map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
+                        return Ok((index, outcome));
+                    }
+                    Err(ProposeFailure::NotLeader(leader)) => {
+                        if let Some(leader) = leader {
+                            self.leaders.write().insert(group, leader);
+                        }
+                    }
+                    Err(ProposeFailure::Leaderless) if proposal.is_system => {}
+                    Err(ProposeFailure::Leaderless) => {
+                        let now = self.platform.monotonic();
+                        let since = *leaderless_since.get_or_insert(now);
+                        if now.saturating_sub(since) >= LEADERLESS_MAX {
+                            return Err(timed_out(in_doubt));
+                        }
+                    }
+                    Err(ProposeFailure::Unknown) if proposal.is_idempotent => in_doubt = true,
+                    // Without a request id, a retry could apply the command twice.
+                    Err(ProposeFailure::Unknown) => return Err(unknown_outcome(group)),
+                    // A rejection says nothing about the earlier attempt. A migration is the
+                    // exception: the idempotency records move to the new group with the account.
+                    Err(ProposeFailure::Rejected(error))
+                        if in_doubt && error.reason != Reason::NotReady =>
+                    {
+                        return Err(unknown_outcome(group));
+                    }
+                    Err(ProposeFailure::Rejected(error)) => return Err(error),
+                }
+            }
+            tokio::time::sleep(LEADER_RETRY).await;
+        }
+    }
+
+    /// Submits a command that has no audit event, and returns its log index and reply.
+    ///
+    /// # Errors
+    /// Those of [`Self::submit`], and rejections by the state machine.
+    pub async fn propose(
+        &self,
+        group: GroupId,
+        envelope: &Envelope,
+        timeout: Duration,
+    ) -> Result<(u64, ReplyBox), ServiceError> {
+        let proposal = Proposal {
+            entry: envelope.to_bytes(),
+            is_system: envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM),
+            is_idempotent: !envelope.request_id.is_empty(),
+        };
+        let (index, outcome) = self.submit(group, &proposal, timeout).await?;
+        Ok((index, outcome.into_result()?))
+    }
+
+    /// Waits briefly, and at most `timeout`, for `account` to leave the group `from`.
+    pub async fn wait_for_migration(&self, account: AccountId, from: GroupId, timeout: Duration) {
+        let mut changes = self.views.changes();
+        let migrated = async {
+            while self.views.load().group_of(account) == Ok(from) {
+                if changes.changed().await.is_err() {
+                    return;
+                }
+            }
+        };
+        let _timed_out = tokio::time::timeout(timeout.min(MIGRATION_RETRY), migrated).await;
+    }
+
+    async fn propose_at(
+        &self,
+        node: NodeId,
+        group: GroupId,
+        envelope: Bytes,
+        timeout: Duration,
+    ) -> Result<(u64, Bytes), ProposeFailure> {
+        if node == self.me {
+            return self.propose_here(group, envelope, timeout).await;
+        }
+        let patience_ms = u64::try_from(timeout.as_millis()).unwrap_or(u64::MAX);
+        let request = ForwardRequest { group: group.0, envelope, patience_ms };
+        let response = self
+            .peers
+            .call(node, timeout, |mut client| async move { client.forward(request).await })
+            .await;
+        match response.map(|a| a.result) {
+            Ok(Some(Forwarded::Applied(applied))) => Ok((applied.index, applied.outcome)),
+            Ok(Some(Forwarded::Leader(leader))) => {
+                Err(ProposeFailure::NotLeader((leader != 0).then_some(NodeId(leader))))
+            }
+            Ok(Some(Forwarded::Reason(number))) => match Reason::from_number(number) {
+                Some(Reason::UnknownOutcome) => Err(ProposeFailure::Unknown),
+                Some(Reason::NoQuorum) => Err(ProposeFailure::Leaderless),
+                None => Err(ProposeFailure::NotLeader(None)),
+                Some(reason) => Err(ProposeFailure::Rejected(ServiceError::new(
+                    reason,
+                    format!("{node} refused the change: {}", reason.row().0),
+                ))),
+            },
+            Ok(None) | Err(CallError::Unknown(_) | CallError::Connect(..)) => {
+                Err(ProposeFailure::NotLeader(None))
+            }
+            // It did not look at the command: it may not know yet that this node votes there.
+            Err(CallError::Status(status)) if status.code() == Code::PermissionDenied => {
+                Err(ProposeFailure::NotLeader(None))
+            }
+            Err(
+                CallError::Deadline
+                | CallError::Status(_)
+                | CallError::Refused(_)
+                | CallError::Broken,
+            ) => Err(ProposeFailure::Unknown),
+        }
+    }
+
+    /// Proposes in a group of this node.
+    pub async fn propose_here(
+        &self,
+        group: GroupId,
+        envelope: Bytes,
+        timeout: Duration,
+    ) -> Result<(u64, Bytes), ProposeFailure> {
+        let Some(handle) = self.group(group) else { return Err(ProposeFailure::NotLeader(None)) };
+        forks::check(self, group).map_err(ProposeFailure::Rejected)?;
+        precheck::check(self, &envelope).map_err(ProposeFailure::Rejected)?;
+        let reject =
+            |reason, message: String| Err(ProposeFailure::Rejected(ServiceError::new(reason, message)));
+        match handle.propose(envelope, timeout).await {
+            Ok(done) => Ok((done.index, done.response)),
+            Err(ProposeError::NotLeader { leader: None } | ProposeError::NoQuorum) => {
+                Err(ProposeFailure::Leaderless)
+            }
+            Err(ProposeError::NotLeader { leader }) => {
+                Err(ProposeFailure::NotLeader(leader.filter(|l| *l != self.me)))
+            }
+            Err(ProposeError::Unknown) => Err(ProposeFailure::Unknown),
+            Err(e @ ProposeError::Overloaded) => reject(Reason::Overloaded, e.to_string()),
+            Err(e @ ProposeError::DiskFull) => reject(Reason::DiskFull, e.to_string()),
+            Err(e @ ProposeError::TooLarge(_)) => reject(Reason::TooLarge, e.to_string()),
+            Err(ProposeError::Stopped(why)) => {
+                tracing::error!(%group, why, "the group has stopped");
+                // It may have been appended and sent before.
+                Err(ProposeFailure::Unknown)
+            }
+        }
+    }
+
+    /// Positions of those of the groups that this node leads, confirmed by a quorum after the call began.
+    pub async fn read_index_here(&self, groups: Vec<GroupId>) -> Vec<(Origin, u64)> {
+        // A peer may name a group a million times.
+        let mut handles: Vec<Group> = self.groups.read().values().cloned().collect();
+        handles.retain(|g| groups.contains(&g.id()) && forks::check(self, g.id()).is_ok());
+        let reads = handles.iter().map(|handle| async move {
+            match handle.read_index().await {
+                Ok(index) => Some((self.origin(handle.id()), index)),
+                Err(ReadError::NotLeader { .. } | ReadError::NoQuorum | ReadError::Stopped(_)) => {
+                    None
+                }
+            }
+        });
+        futures::future::join_all(reads).await.into_iter().flatten().collect()
+    }
+
+    /// A position of a group that is no older than this call, from wherever its leader is.
+    pub async fn read_index(
+        &self,
+        group: GroupId,
+        timeout: Duration,
+    ) -> Result<Clock, ServiceError> {
+        forks::check(self, group)?;
+        let end = self.platform.monotonic() + timeout;
+        loop {
+            for node in self.candidates(group) {
+                let left = end.saturating_sub(self.platform.monotonic());
+                if left.is_zero() {
+                    return Err(no_quorum(group));
+                }
+                let wait = left.min(ATTEMPT_TIMEOUT);
+                let positions = if node == self.me {
+                    // A leader without a quorum would wait for it.
+                    let here = self.read_index_here(vec![group]);
+                    tokio::time::timeout(wait, here).await.unwrap_or_default()
+                } else {
+                    let request = ReadIndexRequest { groups: vec![group.0] };
+                    let response = self
+                        .peers
+                        .call(node, wait, |mut c| async move { c.read_index(request).await })
+                        .await;
+                    let positions = response.map(|a| a.positions).unwrap_or_default();
+                    let of = |p: GroupPosition| {
+                        let group = GroupId(p.group);
+                        (Origin::Group { group, generation: p.generation }, p.index)
+                    };
+                    positions.into_iter().map(of).collect()
+                };
+                if !positions.is_empty() {
+                    self.leaders.write().insert(group, node);
+                    return Ok(positions.into_iter().collect());
+                }
+            }
+            tokio::time::sleep(LEADER_RETRY).await;
+        }
+    }
+}

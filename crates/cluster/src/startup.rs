@@ -1,0 +1,240 @@
+//! Assembles a [`Cluster`] and its gossip driver from a node's [`Storage`].
+
+use std::{
+    collections::VecDeque,
+    sync::{Arc, atomic::AtomicBool},
+    time::Duration,
+};
+
+use parking_lot::RwLock;
+use tidegate_authn::{ClusterKey, NodeKey};
+use tidegate_model::region::check_writer;
+use tidegate_net::{
+    fault_injection::LinkModel,
+    platform::{BoxFuture, Platform},
+    telemetry::metrics::Metrics,
+    tls::NodeTls,
+};
+use tidegate_replica::{Clock, GroupId, NodeId, RegionName, Replica, ReplicaConfig};
+use tokio::sync::{Notify, watch};
+
+use crate::{
+    attestation::{self, Attestation, Beside},
+    clock::ClusterClock,
+    cluster::{Cluster, NodeStatus, OwnHealth},
+    config::NodeConfig,
+    forks::Forks,
+    gossip::{Confirm, Driver, Gossip, Queues, Waiting, read_freshness, tombstone_gc::Collection},
+    local_log::LocalLog,
+    peer_authz::{PeerAuthz, Refill},
+    peers::{Me, Peers, dial::Dialer},
+    propagation_delay::PropagationDelay,
+    recovery::Recoveries,
+    storage::{OpenError, Storage},
+    views::Views,
+};
+
+impl Cluster {
+    /// Builds a node's cluster state. Starts no tasks, Raft groups or connections.
+    pub async fn open(
+        storage: Storage,
+        platform: Arc<dyn Platform>,
+        tls: Option<NodeTls>,
+    ) -> Result<(Arc<Self>, GossipTask), OpenError> {
+        let Storage { config, store, view, region, digests, cluster_key, recovery_key } = storage;
+        let me = NodeId(config.node);
+        let positions = view.positions.clone();
+        let is_new = view.directory.placement(GroupId::DIRECTORY).is_none();
+        let clock = Arc::new(ClusterClock::new(platform));
+        clock.follow(view.directory.cluster());
+        let platform: Arc<dyn Platform> = Arc::<ClusterClock>::clone(&clock);
+        let mut seed = [0; 8];
+        platform.entropy(&mut seed);
+        let link = Arc::new(LinkModel::new(config.node));
+        let views = Arc::new(Views::new(view, Arc::clone(&platform)));
+        let expires = tls.as_ref().map(|tls| tls.expires).unwrap_or_default();
+        let dialer = new_dialer(&platform, tls, &views, &cluster_key);
+        let peers = Arc::new(new_peers(&config, &region, dialer, &link));
+        let (gossip, queues) = Gossip::new();
+        let local_log = LocalLog::open(
+            me,
+            store.clone(),
+            Arc::clone(&views),
+            gossip.clone(),
+            Arc::clone(&platform),
+            config.limits.written_bytes_max,
+        );
+        let local_log = Arc::new(local_log.await?);
+        let node_key = Arc::new(attestation::signing_key(&store, platform.as_ref()).await?);
+        let cluster_key = cluster_key.issuing_as(config.node, Arc::clone(&node_key));
+        let attestation = new_attestation(&config, is_new, node_key, &views, &platform, &gossip);
+        local_log.sign_with(Arc::clone(&attestation));
+        let recoveries = Arc::new(Recoveries::open(&store)?);
+        attestation.know(Beside { recoveries: Arc::clone(&recoveries), empty: digests.empty() });
+        let engine = Arc::clone(store.engine());
+        let cluster = Self {
+            config,
+            me,
+            region,
+            own: OwnHealth { started: platform.monotonic(), expires, engine },
+            platform,
+            clock,
+            link,
+            propagation_delay: Arc::new(PropagationDelay::new(me)),
+            views,
+            digests: Arc::new(digests),
+            gossip,
+            local_log,
+            attestation,
+            peers,
+            peer_authz: PeerAuthz::default(),
+            metrics: Arc::new(Metrics::new()),
+            cluster_key,
+            groups: RwLock::default(),
+            last_token: arc_swap::ArcSwap::default(),
+            fresh_before_start: read_freshness(&store)?,
+            leaders: RwLock::default(),
+            status: watch::Sender::new(NodeStatus::Serving),
+            store_incomplete: Arc::new(AtomicBool::new(true)),
+            recoveries,
+            forks: Arc::new(Forks::open(&store)?),
+            store,
+            recovery_key,
+            reconcile_now: Notify::new(),
+        };
+        if is_new && cluster.store.began_anew()? {
+            *cluster.peer_authz.refill.lock() = Some(Refill::default());
+        }
+        Ok((Arc::new(cluster), GossipTask { queues, positions, seed: u64::from_le_bytes(seed) }))
+    }
+}
+
+fn new_dialer(
+    platform: &Arc<dyn Platform>,
+    tls: Option<NodeTls>,
+    views: &Arc<Views>,
+    cluster_key: &ClusterKey,
+) -> Dialer {
+    let (platform, views) = (Arc::clone(platform), Arc::clone(views));
+    Dialer { platform, tls, views, key_check: cluster_key.check_value() }
+}
+
+fn new_peers(
+    config: &NodeConfig,
+    region: &RegionName,
+    dialer: Dialer,
+    link: &Arc<LinkModel>,
+) -> Peers {
+    let identity = Me {
+        cluster: config.cluster.clone(),
+        node: NodeId(config.node),
+        region: region.clone(),
+        views: Arc::clone(&dialer.views),
+        suspected: Arc::default(),
+    };
+    Peers::new(identity, dialer, Arc::clone(link))
+}
+
+fn new_attestation(
+    config: &NodeConfig,
+    is_new: bool,
+    key: Arc<NodeKey>,
+    views: &Arc<Views>,
+    platform: &Arc<dyn Platform>,
+    gossip: &Gossip,
+) -> Arc<Attestation> {
+    let attestation = Attestation::new(
+        NodeId(config.node),
+        key,
+        Arc::clone(views),
+        Arc::clone(platform),
+        Arc::clone(&gossip.freshness),
+    );
+    if config.relearn {
+        tracing::warn!("this node believes of the directory what the nodes of its settings say");
+    }
+    // A node without a directory has no keys to verify it with, so it trusts its configured peers.
+    if config.relearn || is_new {
+        attestation.learn_from(config.peers.iter().map(|p| p.node));
+    }
+    Arc::new(attestation)
+}
+
+/// The gossip driver of a [`Cluster`], not yet started.
+pub struct GossipTask {
+    queues: Queues,
+    /// The positions in the store when it was opened.
+    positions: Clock,
+    seed: u64,
+}
+
+impl core::fmt::Debug for GossipTask {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("GossipTask").finish_non_exhaustive()
+    }
+}
+
+impl GossipTask {
+    /// Initializes the driver from the stored state, and returns its main loop for the caller to
+    /// spawn. Must complete before any Raft group starts.
+    pub async fn prepare(self, cluster: &Arc<Cluster>) -> BoxFuture<()> {
+        Box::pin(driver(cluster, self.positions, self.seed).await.run(self.queues))
+    }
+}
+
+/// Returns the callback with which the driver confirms the positions of groups that this node leads.
+fn confirm(cluster: &Arc<Cluster>) -> Confirm {
+    let cluster = Arc::downgrade(cluster);
+    Arc::new(move |groups| {
+        let cluster = cluster.upgrade();
+        Box::pin(async move {
+            match cluster {
+                Some(cluster) => cluster.read_index_here(groups).await,
+                None => Vec::new(),
+            }
+        })
+    })
+}
+
+async fn driver(cluster: &Arc<Cluster>, clock: Clock, seed: u64) -> Driver {
+    let gossip = &cluster.config.gossip;
+    let config = ReplicaConfig {
+        me: cluster.me,
+        region: cluster.region.clone(),
+        digest_every: Duration::from_millis(gossip.digest_ms),
+        antientropy_every: Duration::from_millis(gossip.anti_entropy_ms),
+        probe_every: Duration::from_millis(gossip.probe_ms),
+    };
+    let mut replica = Replica::new(config, clock, seed);
+    replica.write_as(cluster.local_log.incarnation().await);
+    let groups = replica.published_clock().iter().filter_map(|(origin, _)| origin.group());
+    let digests = cluster.digests.of(groups);
+    replica.begin_with(&digests);
+    replica.set_validator(check_writer);
+    replica.believe_writers_and_voters();
+    Driver {
+        replica,
+        gossip: cluster.gossip.clone(),
+        store: cluster.store.clone(),
+        views: Arc::clone(&cluster.views),
+        digests: Arc::clone(&cluster.digests),
+        propagation_delay: Arc::clone(&cluster.propagation_delay),
+        peers: Arc::clone(&cluster.peers),
+        platform: Arc::clone(&cluster.platform),
+        metrics: Arc::clone(&cluster.metrics),
+        confirm: confirm(cluster),
+        me: cluster.me,
+        home_region: cluster.config.region.clone(),
+        waiting: Waiting::default(),
+        fresh_noted: Duration::ZERO,
+        collection: Collection::new(Duration::from_millis(gossip.tombstone_grace_ms)),
+        collecting: Clock::default(),
+        lane: Arc::clone(&cluster.local_log),
+        attestation: Arc::clone(&cluster.attestation),
+        forgotten: false,
+        answers: VecDeque::new(),
+        tended: Duration::ZERO,
+        examined: Duration::ZERO,
+        swept: cluster.platform.monotonic(),
+    }
+}

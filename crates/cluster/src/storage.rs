@@ -1,0 +1,229 @@
+//! Reads a node's keys, opens its store, verifies the store's owner and loads its records.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fs,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
+
+use tidegate_authn::{ClusterKey, PUBLIC_KEY_BYTES, recovery_public_key};
+use tidegate_model::region::RegionState;
+use tidegate_net::platform::Platform;
+use tidegate_replica::{GroupId, NodeId, RegionName, RegionNameError};
+use tidegate_service::View;
+use tidegate_store::{
+    Batch, Committer, Engine, NodeStore, SledEngine, StoreError, Tree, check_data_directory,
+    init_data_directory, set_aside,
+};
+
+use crate::{
+    config::NodeConfig,
+    state_machine::{AnyState, Digests},
+};
+
+/// Store key of the cluster key's check value.
+const KEY_CHECK: &str = "cluster-key";
+/// Store key of the id of the node that owns the store.
+const OWNER: &str = "node";
+
+/// An error while opening a node's keys or store.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The region name is invalid.
+    #[error(transparent)]
+    Region(#[from] RegionNameError),
+    /// The cluster key or the sealing key is unusable.
+    #[error("the cluster key in `{path}` can't be used: {why}")]
+    ClusterKey {
+        /// The key file.
+        path: PathBuf,
+        /// The cause.
+        why: String,
+    },
+    /// The recovery key is unusable.
+    #[error("the recovery key in `{path}` can't be used: {why}")]
+    RecoveryKey {
+        /// The key file.
+        path: PathBuf,
+        /// The cause.
+        why: String,
+    },
+    /// The store failed.
+    #[error("the store can't be opened")]
+    Store(#[from] StoreError),
+    /// The store belongs to another node.
+    #[error(
+        "the store in `{path}` is that of {owner}, and this node is {me}: give each node its own \
+         disk, or an empty one"
+    )]
+    Foreign {
+        /// The data directory.
+        path: PathBuf,
+        /// The node that wrote the store.
+        owner: NodeId,
+        /// The configured node.
+        me: NodeId,
+    },
+}
+
+/// A node's persistent state, loaded but not yet in use. The caller can validate it before passing
+/// it to [`Cluster::open`](crate::Cluster::open).
+pub struct Storage {
+    /// The configuration, without its `founding` section if the store was reset.
+    pub config: NodeConfig,
+    /// The open store.
+    pub store: NodeStore,
+    /// The state that the stored records describe.
+    pub view: View,
+    pub(crate) region: RegionName,
+    pub(crate) digests: Digests,
+    pub(crate) cluster_key: ClusterKey,
+    pub(crate) recovery_key: Option<[u8; PUBLIC_KEY_BYTES]>,
+}
+
+impl core::fmt::Debug for Storage {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Storage").field("data", &self.config.data).finish_non_exhaustive()
+    }
+}
+
+impl Storage {
+    /// Reads the keys and the store that `config` names.
+    pub async fn open(mut config: NodeConfig, platform: &dyn Platform) -> Result<Self, OpenError> {
+        let region = RegionName::new(&config.region)?;
+        let cluster_key = read_keys(&config)?;
+        let recovery_key = config.recovery_key.as_deref().map(read_recovery_key).transpose()?;
+        let store = open_store(&config, platform)?;
+        claim(&config, &cluster_key, &store).await?;
+        if store.began_anew()? {
+            // The node already belongs to a cluster and must never bootstrap another.
+            config.founding = None;
+        }
+        let (view, digests) = load(&store, cluster_key.digest_key())?;
+        Ok(Self { config, store, view, region, digests, cluster_key, recovery_key })
+    }
+}
+
+/// Reads the cluster key and, if one is configured, the sealing key.
+pub fn read_keys(config: &NodeConfig) -> Result<ClusterKey, OpenError> {
+    let unusable =
+        |path: &Path, why: String| OpenError::ClusterKey { path: path.to_path_buf(), why };
+    let read = |path: &Path| fs::read_to_string(path).map_err(|e| unusable(path, e.to_string()));
+    let path = &config.cluster_key;
+    let key = ClusterKey::from_hex(&read(path)?).map_err(|e| unusable(path, e.to_string()))?;
+    match &config.sealing_key {
+        Some(path) => key.with_secrets(&read(path)?).map_err(|e| unusable(path, e.to_string())),
+        None => Ok(key),
+    }
+}
+
+fn read_recovery_key(path: &Path) -> Result<[u8; PUBLIC_KEY_BYTES], OpenError> {
+    let unusable = |why: String| OpenError::RecoveryKey { path: path.to_path_buf(), why };
+    let text = fs::read_to_string(path).map_err(|e| unusable(e.to_string()))?;
+    recovery_public_key(&text).map_err(|e| unusable(e.to_string()))
+}
+
+/// Opens the store. One that was condemned is copied to `set-aside/TIME` first, and then emptied.
+fn open_store(
+    config: &NodeConfig,
+    platform: &dyn Platform,
+) -> Result<NodeStore, StoreError> {
+    if let Some(engine) = platform.engine() {
+        let committer = Committer::inline(Arc::clone(&engine));
+        return NodeStore::open(engine, committer);
+    }
+    if let Some(audit) = config.audit.directory_of(config.node) {
+        // Neither directory is written unless both have the current format.
+        check_data_directory(&config.data)?;
+        init_data_directory(&audit)?;
+    }
+    let options = config.store.options();
+    let engine: Arc<dyn Engine> = Arc::new(SledEngine::open(&config.data, options)?);
+    set_aside(engine.as_ref(), platform.wall().0, |time| {
+        let name = tidegate_policy::UnixMillis(time).to_string().replace(':', "-");
+        let folder = config.data.join("set-aside").join(name);
+        tracing::warn!(folder = %folder.display(), "the old store is set aside: delete it once nobody needs it");
+        SledEngine::open(&folder, options)
+    })?;
+    let committer = Committer::threaded(Arc::clone(&engine))?;
+    NodeStore::open(engine, committer)
+}
+
+/// Refuses the store of another node, whose votes would count twice, and one that was written with
+/// another cluster key. A store that has nothing of a cluster yet belongs to whoever opens it.
+async fn claim(
+    config: &NodeConfig,
+    key: &ClusterKey,
+    store: &NodeStore,
+) -> Result<(), OpenError> {
+    let (check, me) = (key.check_value(), config.node.to_be_bytes());
+    let (known, owner) = (store.fact(KEY_CHECK)?, store.fact(OWNER)?);
+    if known.as_deref() == Some(&check) && owner.as_deref() == Some(&me) {
+        return Ok(());
+    }
+    if !store.clock()?.is_empty() {
+        if known.is_some_and(|known| *known != check) {
+            let why = "the store in `data` was written with another one".to_owned();
+            return Err(OpenError::ClusterKey { path: config.cluster_key.clone(), why });
+        }
+        if let Some(owner) =
+            owner.and_then(|row| row.first_chunk().copied()).filter(|owner| *owner != me)
+        {
+            let (owner, me) = (NodeId(u64::from_be_bytes(owner)), NodeId(config.node));
+            return Err(OpenError::Foreign { path: config.data.clone(), owner, me });
+        }
+    }
+    let mut batch = Batch::default();
+    batch.put(Tree::Store, KEY_CHECK, check.to_vec());
+    batch.put(Tree::Store, OWNER, me.to_vec());
+    Ok(store.committer().commit(&batch).await?)
+}
+
+/// Forgets origins of which there are records beyond the clock: a catch-up that was too large for one step was broken off, and what it
+/// has overwritten is gone. Such an origin is taken anew from its beginning; until then its accounts are not known here.
+fn drop_unfinished(store: &NodeStore) -> Result<(), StoreError> {
+    let clock = store.clock()?;
+    let mut unfinished = BTreeSet::new();
+    store.for_each_record(|record| {
+        if record.dot.sequence > clock.get(record.dot.origin) {
+            unfinished.insert(record.dot.origin);
+        }
+    })?;
+    for origin in unfinished {
+        tracing::warn!(%origin, "a catch-up was broken off; it begins anew");
+        store.engine().apply(&store.forget(origin)?)?;
+    }
+    Ok(())
+}
+
+/// The view and the digests that the stored records make.
+fn load(store: &NodeStore, secret: [u8; 32]) -> Result<(View, Digests), StoreError> {
+    drop_unfinished(store)?;
+    let mut states: BTreeMap<GroupId, AnyState> = BTreeMap::new();
+    let digests = Digests::keyed(secret);
+    let mut region = RegionState::default();
+    store.for_each_record(|record| {
+        let Some(group) = record.dot.origin.group() else {
+            if let Err(error) = region.absorb(&record) {
+                tracing::error!(%error, dot = %record.dot, "a stored record was set aside");
+            }
+            return;
+        };
+        let state = states.entry(group).or_insert_with(|| AnyState::new(group));
+        if let Err(error) = state.absorb(&record) {
+            tracing::error!(%error, dot = %record.dot, "a stored record was set aside");
+        }
+        digests.change(&[tidegate_store::Change { old: None, new: record }]);
+    })?;
+    let mut view = View { positions: store.clock()?, region, ..View::default() };
+    let loaded = digests.of(view.positions.iter().filter_map(|(o, _)| o.group()));
+    digests.publish(&view.positions, &loaded);
+    for (group, state) in states {
+        match state {
+            AnyState::Directory(state) => view.directory = state,
+            AnyState::Accounts(state) => drop(view.groups.insert(group.0, state)),
+        }
+    }
+    Ok((view, digests))
+}

@@ -1,0 +1,11 @@
+//! Outbound HTTP(S) to hosts outside the cluster, such as identity providers and audit sinks.
+//!
+//! Accounts choose these URLs, so every request is bounded in time and size, follows no redirects,
+//! and connects only to permitted addresses.
+
+mod address;
+mod fetch;
+mod trust;
+
+pub use address::is_loopback;
+pub use fetch::{FetchError, Fetcher, Post};
