@@ -86,3 +86,24 @@ impl ChangeEvents {
         put(batch, now, self.last_position.as_bytes(), self.rows);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use tidegate_audit::Event;
+    use tidegate_model::{Rejection, RejectionKind};
+
+    use super::*;
+
+    #[test]
+    fn no_row_for_entries_without_an_event_or_for_a_migrating_account() {
+        let (mut changes, mut batch) = (ChangeEvents::default(), Batch::default());
+        changes.add(GroupId(1), 1, &[], &Outcome::default());
+        let event = Event { id: vec![7; 16].into(), name: "a".to_owned(), ..Event::default() };
+        let audit = Pending::to_entry(&event, 2, ENTRY_MAX).unwrap();
+        let rejection = Rejection::new(RejectionKind::AccountElsewhere, "migrating");
+        let migrating = Outcome { result: Some(OutcomeResult::Rejection(rejection)) };
+        changes.add(GroupId(1), 2, &audit, &migrating);
+        changes.write(&mut batch, 1);
+        assert!(batch.is_empty());
+    }
+}

@@ -1,7 +1,7 @@
-//! The clock that a cluster in development mode goes by: the machine's own, or what the directory has been told.
+//! The settable wall clock of a cluster in development mode.
 //!
-//! It stands in front of the platform's wall clock, so that whatever reads the time reads this one: sessions, quarantines, ages, the times of
-//! entries. The monotonic clock stays as it is: timeouts, liveness and the staleness bound measure how long something really took.
+//! It wraps the platform's wall clock, so sessions, quarantines and timestamps all follow it. The
+//! monotonic clock is unchanged: timeouts, liveness and staleness bounds measure real time.
 
 use std::{io, net::SocketAddr, sync::Arc, time::Duration};
 

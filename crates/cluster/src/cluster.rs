@@ -1,4 +1,4 @@
-//! What the parts of one node share, and the way of a command to the leader of its group.
+//! The [`Cluster`] type: the components of one node's replicated state.
 
 use std::{
     collections::BTreeMap,
@@ -20,10 +20,9 @@ use tidegate_service::{Reason, STORE_LACKS, ServiceError, Token, View};
 use tidegate_store::{Engine, NodeStore};
 
 use crate::{
-    attestation::Attestation, clock::ClusterClock, config::NodeConfig, forks::Forks,
-    gossip::Gossip, local_log::LocalLog, peer_authz::PeerAuthz, peers::Peers,
-    propagation_delay::PropagationDelay, recovery::Recoveries, state_machine::Digests,
-    views::Views,
+    clock::ClusterClock, config::NodeConfig, gossip::Gossip, histories::Forks, local_log::LocalLog,
+    peer_activity::PeerAuthz, peers::Peers, propagation_delay::PropagationDelay,
+    recovery::Recoveries, signing::Attestation, state_machine::Digests, views::Views,
 };
 
 /// One node's replicated state, and its routes to the other nodes.
@@ -128,10 +127,10 @@ impl Cluster {
         self.config.wait_max()
     }
 
-    /// Refuses where this node does not take part.
+    /// Rejects requests while this node is not ready to serve them.
     pub fn check_ready(&self) -> Result<(), ServiceError> {
         let why = match *self.status.borrow() {
-            // Such a node knows no key. Clients would take theirs for revoked.
+            // It knows no access keys, so clients would conclude that theirs were revoked.
             NodeStatus::Serving if self.views.load().directory.cluster().is_none() => {
                 "does not know its cluster yet"
             }
@@ -146,12 +145,12 @@ impl Cluster {
         Err(ServiceError::new(Reason::NotReady, message).with("node", self.me))
     }
 
-    /// A copy of a group handle, where this node votes in it.
+    /// Returns the handle of a Raft group, if this node votes in it.
     pub fn group(&self, group: GroupId) -> Option<Group> {
         self.groups.read().get(&group).cloned()
     }
 
-    /// The present generation of a group.
+    /// Returns the origin of a group's current generation.
     pub fn origin(&self, group: GroupId) -> Origin {
         self.recoveries.origin(&self.views.load(), group)
     }
@@ -161,19 +160,19 @@ impl Cluster {
         u32::try_from(self.recoveries.ended(view, group).len()).unwrap_or(u32::MAX)
     }
 
-    /// Whether the cluster was created in development mode.
+    /// Returns whether the cluster was created in development mode.
     pub fn development(view: &View) -> bool {
         view.directory.cluster().is_some_and(|c| c.development)
     }
 
-    /// The cluster's id; empty before it was founded.
+    /// Returns the cluster's id, which is empty before bootstrap.
     pub fn cluster_id(view: &View) -> String {
         view.directory.cluster().map(|c| c.id.clone()).unwrap_or_default()
     }
 
-    /// The consistency token of positions.
+    /// Encodes `positions` as a consistency token.
     pub fn token(&self, view: &View, positions: Clock) -> Result<String, ServiceError> {
-        // Decisions on one view carry one token: it is written once.
+        // All decisions on one view share a token, so it is cached.
         if let Some((written, token)) = &*self.last_token.load_full()
             && *written == positions
         {
@@ -185,12 +184,12 @@ impl Cluster {
         Ok(token)
     }
 
-    /// True for a node that votes in nothing: it holds no secrets, and changes nothing for clients.
+    /// Returns whether this node is a pure read replica, which holds no secrets.
     pub fn votes_nowhere(&self) -> bool {
         self.groups.read().is_empty()
     }
 
-    /// True where what clients want changed may have to be carried to a voter of another group.
+    /// Returns whether some client writes must be forwarded to a voter on another node.
     pub fn may_forward(&self) -> bool {
         let (view, own) = (self.views.load(), self.groups.read());
         own.is_empty() || view.directory.placements().any(|p| !own.contains_key(&GroupId(p.group)))

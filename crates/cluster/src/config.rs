@@ -1,4 +1,4 @@
-//! A node's settings, as its TOML file has them. Unknown keys are errors.
+//! A node's TOML configuration. Unknown keys are errors.
 
 pub mod audit;
 pub mod console;

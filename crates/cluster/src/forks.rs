@@ -1,18 +1,13 @@
-//! Finds groups whose voters have committed two different logs, and stops them.
+//! Detects Raft groups whose voters have committed two different logs, and stops them.
 //!
-//! Voters sign the [`History`] that they have applied, and tell it with their marks. Every node keeps
-//! the longest one of each group. Two signed histories that contradict each other prove a fork: each
-//! node that sees the pair writes it down, passes it on, and from then on changes nothing of that
-//! generation of the group. Only a recovery ends that. See `docs/adr/0137-a-fork-stops-its-group.md`.
+//! Voters sign the [`History`] that they have applied and send it with their store counters. Every
+//! node keeps the longest history of each group. Two contradictory signed histories prove a fork: a
+//! node that sees the pair persists it, relays it, and stops changing that generation of the group
+//! until a recovery. See `docs/adr/0137-a-fork-stops-its-group.md`.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Bound,
-    time::Duration,
-};
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
-use parking_lot::{Mutex, RwLock};
 use prost::Message;
 use tidegate_consensus::{Group, History};
 use tidegate_proto::{
@@ -21,100 +16,14 @@ use tidegate_proto::{
 };
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::{Reason, ServiceError};
-use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
-use crate::cluster::Cluster;
+pub use crate::histories::{Forks, Witnessed};
+use crate::{cluster::Cluster, histories::read};
 
-/// Stands behind the group in the name of its row.
-const NAME: &[u8] = b"histories";
 /// No voter writes a longer history.
 const HISTORY_BYTES_MAX: usize = 4_096;
 /// A leader waits this long for the entry that puts its log to the test.
 const TEST_MAX: Duration = Duration::from_secs(1);
-
-/// The histories of one generation of a group, as the store keeps them.
-#[derive(Clone, PartialEq, Message)]
-pub struct Witnessed {
-    /// The longest history, and behind it one that contradicts it.
-    #[prost(message, repeated, tag = "1")]
-    histories: Vec<SignedHistory>,
-    /// The first log index at which the two differ; 0: there is no fork.
-    #[prost(uint64, tag = "2")]
-    fork: u64,
-    #[prost(uint32, tag = "3")]
-    generation: u32,
-}
-
-fn read(signed: &SignedHistory) -> History {
-    History::decode(signed.history.clone()).unwrap_or_default()
-}
-
-impl Witnessed {
-    /// The row after `new` was heard. `None`: it says nothing new.
-    fn with(&self, new: &SignedHistory) -> Option<Self> {
-        let generation = new.generation;
-        let alone = || Self { histories: vec![new.clone()], fork: 0, generation };
-        let Some(longest) = self.histories.first().filter(|_| self.generation == generation) else {
-            return Some(alone());
-        };
-        let (known, heard) = (read(longest), read(new));
-        match known.fork(&heard) {
-            _ if self.fork > 0 => None,
-            Some(fork) => {
-                let histories = vec![longest.clone(), new.clone()];
-                Some(Self { histories, fork: fork.max(1), generation })
-            }
-            None => (heard.index > known.index).then(alone),
-        }
-    }
-}
-
-/// The histories that this node has heard of.
-#[derive(Debug, Default)]
-pub struct Forks {
-    rows: RwLock<BTreeMap<GroupId, Witnessed>>,
-    /// The groups whose rows the store lacks.
-    unsaved: Mutex<BTreeSet<GroupId>>,
-    /// The histories that this node signed last.
-    own: Mutex<BTreeMap<GroupId, SignedHistory>>,
-}
-
-impl Forks {
-    /// Reads those of a store.
-    pub fn open(store: &NodeStore) -> Result<Self, StoreError> {
-        let forks = Self::default();
-        let all = Bound::Unbounded;
-        for (key, row) in store.engine().scan(Tree::Meta, all, all, usize::MAX)? {
-            let Some((group, NAME)) = key.split_first_chunk::<4>() else { continue };
-            let row = Witnessed::decode(row);
-            let row = row.map_err(|e| StoreError::Corrupt(format!("a history: {e}")))?;
-            forks.rows.write().insert(GroupId(u32::from_be_bytes(*group)), row);
-        }
-        Ok(forks)
-    }
-
-    /// The log index at which a generation of a group has forked.
-    pub fn of(&self, origin: Origin) -> Option<u64> {
-        let Origin::Group { group, generation } = origin else { return None };
-        let rows = self.rows.read();
-        rows.get(&group)
-            .filter(|row| row.generation == generation && row.fork > 0)
-            .map(|row| row.fork)
-    }
-
-    /// True while the store lacks a row.
-    pub fn is_unsaved(&self) -> bool {
-        !self.unsaved.lock().is_empty()
-    }
-
-    /// Adds the rows that the store lacks to a batch.
-    pub fn save(&self, batch: &mut Batch) {
-        let unsaved = core::mem::take(&mut *self.unsaved.lock());
-        for (group, row) in self.rows.read().iter().filter(|(group, _)| unsaved.contains(group)) {
-            batch.put(Tree::Meta, NodeStore::group_key(*group, NAME), row.encode_to_vec());
-        }
-    }
-}
 
 /// The rows of the groups' present generations.
 fn present(cluster: &Cluster) -> Vec<(GroupId, Witnessed)> {

@@ -1,7 +1,7 @@
-//! Tokens with which a node joins by itself.
+//! Tokens with which a node registers itself.
 //!
-//! A token is a session of the operator's account that may do one thing: register the node of one number and region, as long as that is new.
-//! So it is good once, ends by itself, and can be quarantined as every session can.
+//! A token is a session of the operator's account that may only register one new node id in one
+//! region. It is therefore single-use, expires, and can be quarantined like any other session.
 
 use std::fmt;
 

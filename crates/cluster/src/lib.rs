@@ -1,24 +1,51 @@
-//! TODO
+//! One node's replicated state, and the routing of writes to Raft group leaders.
+//!
+//! Writes are ordered by Raft groups: one directory and many account groups. Gossip spreads what
+//! they commit to every node, and each node serves reads from one immutable view. [`Cluster`] holds
+//! these components; [`Storage::open`] and [`Cluster::open`] build it.
+//!
+//! | area | modules |
+//! |---|---|
+//! | state | [`views`], [`state_machine`], [`local_log`], [`audit_outbox`], [`recovery`] |
+//! | replication | [`router`], [`gossip`], [`peers`] |
+//! | trust | [`peer_authz`], [`attestation`], [`forks`], [`sealing`], [`join_token`] |
+//! | settings | [`config`]; in development mode, [`clock`] and [`propagation_delay`] |
+//!
+//! # Invariants
+//!
+//! - A gossiped change is durable before it is published, and published before it is acknowledged.
+//! - Every peer message passes [`peer_authz`] before it has any effect.
+//! - A proposal whose outcome is unknown is retried only if it has a request id.
+//! - The crate holds no per-request state, and takes wall-clock time and entropy from `Platform`.
+//! - Components never import [`Cluster`]; modules that take a `&Cluster` sit above it.
 
-pub mod attestation;
+// Components.
 pub mod audit_outbox;
 pub mod clock;
-mod cluster;
 pub mod config;
-pub mod forks;
+mod freshness;
 pub mod gossip;
+mod gossip_driver;
+mod histories;
 pub mod join_token;
 pub mod local_log;
-pub mod peer_authz;
+mod peer_activity;
 pub mod peers;
 pub mod propagation_delay;
 pub mod recovery;
-pub mod router;
-pub mod sealing;
-mod startup;
+mod signing;
 pub mod state_machine;
 mod storage;
 pub mod views;
+
+// `Cluster`, and the operations on it.
+pub mod attestation;
+mod cluster;
+pub mod forks;
+pub mod peer_authz;
+pub mod router;
+pub mod sealing;
+mod startup;
 
 pub use cluster::{Cluster, NodeStatus, OwnHealth};
 pub use startup::GossipTask;

@@ -1,4 +1,4 @@
-//! What this node writes itself: the one place where it appends, and the parts that do.
+//! The node-local log: records that this node writes without consensus.
 
 mod ledger;
 
@@ -9,7 +9,10 @@ use std::{
 };
 
 use bytes::Bytes;
-use tidegate_model::region::{KEYS, RegionKey, RegionState};
+use tidegate_model::{
+    DirectoryState,
+    region::{KEYS, LAST_USED_MILLIS_MAX, RegionKey, RegionState},
+};
 use tidegate_replica::{Clock, Dot, Frame, NodeId, Origin, Record, Stamp};
 use tidegate_service::{Reason, ServiceError};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
@@ -17,8 +20,8 @@ use tokio::sync::{Mutex, MutexGuard};
 
 use self::ledger::Ledger;
 use crate::{
-    attestation::{Attestation, proof},
     gossip::{Gossip, Input},
+    signing::{Attestation, proof},
     views::Views,
 };
 use tidegate_net::platform::Platform;
@@ -70,6 +73,13 @@ async fn begin(store: &NodeStore, incarnation: u32) -> Result<(), StoreError> {
     let mut batch = Batch::default();
     batch.put(Tree::Store, INCARNATION, incarnation.to_be_bytes().to_vec());
     store.committer().commit(&batch).await
+}
+
+/// Returns whether all of a node's records have ceased to count at `now`, in Unix milliseconds.
+pub(crate) fn is_gone(directory: &DirectoryState, node: NodeId, now: u64) -> bool {
+    let left = directory.departed(node.0).map(|gone| gone.at);
+    directory.is_distrusted(node.0)
+        || left.is_some_and(|at| now > at.saturating_add(LAST_USED_MILLIS_MAX))
 }
 
 fn failed(error: &StoreError) -> ServiceError {
@@ -249,12 +259,16 @@ impl LocalLog {
     }
 
     /// The origin under which this node writes.
-    pub fn origin(&self, writing: &Writing) -> Origin {
+    pub(crate) fn origin(&self, writing: &Writing) -> Origin {
         Origin::Node { node: self.me, incarnation: writing.incarnation }
     }
 
     /// Forgets the `strays` and all that is over, in the store and in the view.
-    pub fn sweep(&self, _paused: &Writing, strays: &BTreeSet<Origin>) -> Result<(), StoreError> {
+    pub(crate) fn sweep(
+        &self,
+        _paused: &Writing,
+        strays: &BTreeSet<Origin>,
+    ) -> Result<(), StoreError> {
         let apply = |batch: &Batch| match self.store.engine().apply(batch) {
             Err(StoreError::Full { .. }) => Ok(()),
             applied => applied,

@@ -1,18 +1,15 @@
-//! The one place where a peer's claim is proven.
+//! Authorization of peer requests.
 //!
-//! Each message of the peer door has a [`Row`]: who may send it, and what bounds its values. Handlers
-//! get a message from [`admit`] alone, so one without a row does not compile. The same table stands in
-//! `docs/adr/0136-no-node-speaks-for-another.md`. Signatures are verified by [`crate::attestation`].
+//! Each message type of the peer API has a [`Row`] that specifies who may send it and bounds its
+//! values. Handlers obtain the sender only from [`admit`], so a message type without a row does not
+//! compile. `docs/adr/0136-no-node-speaks-for-another.md` has the same table. Signatures are
+//! verified by [`crate::attestation`].
 
 mod commands;
 pub mod gossip;
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
+use std::time::Duration;
 
-use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_audit::{Block, Kind};
 use tidegate_proto::membership::v1::RecoveryOrder;
@@ -25,6 +22,7 @@ use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
 use tonic::{Request, Status, Streaming};
 
+pub use crate::peer_activity::{PeerAuthz, Refill};
 use crate::{cluster::Cluster, forks, state_machine::joining};
 use tidegate_net::connection::PeerIdentity;
 
@@ -38,26 +36,6 @@ const SILENCE: Duration = Duration::from_secs(3);
 const PACE: Duration = Duration::from_millis(250);
 /// It may be this far ahead of that pace.
 const PACE_AHEAD: Duration = Duration::from_secs(5);
-
-/// The things that the door remembers of members.
-#[derive(Debug, Default)]
-pub struct PeerAuthz {
-    /// The monotonic time of each one's last gossip.
-    heard: Mutex<BTreeMap<NodeId, Duration>>,
-    /// The monotonic time up to which each one has spent its pace.
-    spent: Mutex<BTreeMap<NodeId, Duration>>,
-    /// Set while an emptied store fills.
-    pub refill: Mutex<Option<Refill>>,
-}
-
-/// An emptied store must not fill itself from another node that the same recovery has left behind.
-#[derive(Debug, Default)]
-pub struct Refill {
-    /// The directory's generation, once a quorum has confirmed it.
-    pub generation: Option<u32>,
-    /// The peers that have shown that generation.
-    sources: BTreeSet<NodeId>,
-}
 
 /// True if a peer has gossiped a moment ago, or this node has only just started.
 pub fn hears(cluster: &Cluster, peer: NodeId) -> bool {
@@ -287,10 +265,7 @@ impl Row for GrantRequest {
 /// Each block of an answer passes [`admits_block`].
 impl Row for PullTrailRequest {
     fn check(&self, _: &Cluster, _: NodeId) -> Result<(), Status> {
-        require(
-            self.wanted.len() <= PULL_BLOCKS_MAX,
-            "it wants too many blocks at once",
-        )
+        require(self.wanted.len() <= PULL_BLOCKS_MAX, "it wants too many blocks at once")
     }
 }
 

@@ -1,4 +1,5 @@
-//! The other nodes: two gossip lanes and one channel for calls to each, all behind the link model.
+//! Connections to other nodes: two gossip streams, a Raft stream and an RPC channel for each, all
+//! subject to fault injection.
 
 pub mod dial;
 mod raft_stream;
@@ -19,14 +20,15 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
 use crate::{
-    peers::{dial::Dialer, raft_stream::{Carrier, RaftLane}},
+    peers::{
+        dial::Dialer,
+        raft_stream::{Carrier, RaftLane},
+    },
     views::Views,
 };
-use tidegate_net::{
-    fault_injection::{
-        LinkModel,
-        shaper::{Ends, shape, travel},
-    },
+use tidegate_net::fault_injection::{
+    LinkModel,
+    shaper::{Ends, shape, travel},
 };
 
 /// Messages that may wait for the urgent lane of one peer.
@@ -41,7 +43,9 @@ pub const PEER_MESSAGE_MAX: usize = 16 << 20;
 /// Where a node is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Place {
+    /// The node's region.
     pub region: RegionName,
+    /// The node's peer address, `host:port`.
     pub address: String,
 }
 
@@ -65,13 +69,13 @@ impl Drop for Peer {
 
 /// Who this node is to its peers.
 #[derive(Clone, Debug)]
-pub struct Me {
-    pub cluster: String,
-    pub node: NodeId,
-    pub region: RegionName,
-    pub views: Arc<Views>,
+pub(crate) struct Me {
+    pub(crate) cluster: String,
+    pub(crate) node: NodeId,
+    pub(crate) region: RegionName,
+    pub(crate) views: Arc<Views>,
     /// A peer has said that this node was evicted.
-    pub suspected: Arc<tokio::sync::Notify>,
+    pub(crate) suspected: Arc<tokio::sync::Notify>,
 }
 
 /// Stands in the refusal of a stream of gossip from a node that was evicted.
@@ -86,25 +90,31 @@ pub struct Peers {
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
 }
 
-/// Why a call to a peer gave no answer.
+/// Why a request to a peer failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
+    /// The node is not a known peer. Nothing was sent.
     #[error("node {0} is not known here")]
     Unknown(NodeId),
+    /// No connection could be established. Nothing was sent.
     #[error("no connection to node {0}")]
     Connect(NodeId, #[source] tonic::transport::Error),
+    /// The peer responded with a gRPC error.
     #[error("the peer refused the call")]
     Status(#[from] tonic::Status),
+    /// The peer rejected a Raft message.
     #[error("the peer refused: {0}")]
     Refused(String),
+    /// The connection broke before the response arrived.
     #[error("the connection broke")]
     Broken,
+    /// No response arrived in time.
     #[error("no answer in time")]
     Deadline,
 }
 
 impl Peers {
-    pub fn new(me: Me, dialer: Dialer, link: Arc<LinkModel>) -> Self {
+    pub(crate) fn new(me: Me, dialer: Dialer, link: Arc<LinkModel>) -> Self {
         Self { me, dialer, link, known: RwLock::new(BTreeMap::new()) }
     }
 

@@ -1,8 +1,8 @@
-//! Holds back, on purpose, changes that have arrived and could decide: named propagation models, freeze and thaw, and single changes.
+//! Delays the visibility of replicated changes, for testing clients in development mode.
 //!
-//! It exists for people who test their own software against a cluster in development mode, and lies between the store and the view: what
-//! is held is durable and does not decide, so that tokens, staleness bounds and acknowledgements stay true. Each group keeps its order, since
-//! that is promised; between groups any order is. What a voter applies from its own log is not held: it decides at once, as the home.
+//! The delay sits between the store and the view. A held change is durable but unpublished, so
+//! tokens, staleness bounds and acknowledgements remain accurate. Order is preserved within a
+//! group, but not across groups. Entries that a voter applies from its own log are never delayed.
 
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -307,7 +307,7 @@ impl PropagationDelay {
     }
 
     /// Takes what has arrived and is durable.
-    pub fn take(&self, now: Duration, arrived: Arrived) {
+    pub(crate) fn take(&self, now: Duration, arrived: Arrived) {
         let mut state = self.state.lock();
         if state.is_open() {
             state.open.push(arrived);
@@ -336,7 +336,7 @@ impl PropagationDelay {
     }
 
     /// What may be published now, in its order.
-    pub fn due(&self, now: Duration) -> Vec<Arrived> {
+    pub(crate) fn due(&self, now: Duration) -> Vec<Arrived> {
         let mut state = self.state.lock();
         let mut due = core::mem::take(&mut state.open);
         if state.queues.is_empty() {

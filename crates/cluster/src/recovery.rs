@@ -1,15 +1,15 @@
-//! Groups whose voters are lost go on: what each node writes down of it.
+//! Each node's persistent record of the recovery of groups that lost their voters.
 //!
-//! A recovery has five steps, which the node that an operator asks carries out at all nodes that it reaches; each may be repeated, and one that
-//! was cut short is gone on with by asking again:
+//! The node that an operator contacts runs five idempotent steps on every reachable node. An
+//! interrupted recovery resumes when the request is repeated.
 //!
-//! 1. *look*: how far every node has each group, by its log or by gossip. Nothing is changed.
-//! 2. *halt*: the voters that survive speak no more. Where the log of one holds what nobody else has it is *harvested*: all of it counts.
-//! 3. everybody catches up by gossip with the one that has the most. That is the base.
-//! 4. *close*: everybody promises, durably, to take nothing of the old generation above the base.
-//! 5. *open*: one node begins the new generation by itself, behind the base; then the directory says so, names the voters and evicts who could
-//!    not be reached (`tidegate_model::recovery`).
-
+//! 1. *Inspect*: read each node's position in each group, from its log or from gossip.
+//! 2. *Halt*: the surviving voters stop. Entries that only one log has are *harvested*, that is,
+//!    all of them are applied.
+//! 3. *Catch up*: every node gossips with the most advanced one, whose position becomes the base.
+//! 4. *Close*: every node durably promises to accept nothing of the old generation above the base.
+//! 5. *Open*: one node starts the new generation after the base. The directory then records it,
+//!    names the voters and evicts unreachable nodes (`tidegate_model::recovery`).
 
 use std::collections::BTreeMap;
 
@@ -22,10 +22,15 @@ use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::View;
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
-use crate::state_machine::generations;
-
 /// Stands behind the group in the name of its row.
 const NAME: &[u8] = b"recovery";
+
+/// Returns the past generations of a group with their last positions, and its current generation.
+pub fn generations(group: GroupId, ended: &[u64]) -> (Vec<(Origin, u64)>, Origin) {
+    let of = |generation| Origin::Group { group, generation };
+    let past = (0..).zip(ended).map(|(generation, end)| (of(generation), *end)).collect();
+    (past, of(u32::try_from(ended.len()).unwrap_or(u32::MAX)))
+}
 
 /// What a node has done towards a recovery. The numbers are on disk.
 pub mod phase {

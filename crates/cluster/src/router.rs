@@ -74,7 +74,7 @@ pub fn unknown_outcome(group: GroupId) -> ServiceError {
 }
 
 impl Cluster {
-    /// Whom to ask about a group, the likeliest leader first.
+    /// Returns the group's voters, with the most likely leader first.
     pub fn candidates(&self, group: GroupId) -> Vec<NodeId> {
         let view = self.views.load();
         let mut voters: Vec<NodeId> = match view.directory.placement(group) {
@@ -224,7 +224,7 @@ impl Cluster {
             Ok(None) | Err(CallError::Unknown(_) | CallError::Connect(..)) => {
                 Err(ProposeFailure::NotLeader(None))
             }
-            // It did not look at the command: it may not know yet that this node votes there.
+            // The peer did not process the command; it may not know yet that this node is a voter.
             Err(CallError::Status(status)) if status.code() == Code::PermissionDenied => {
                 Err(ProposeFailure::NotLeader(None))
             }
@@ -237,7 +237,7 @@ impl Cluster {
         }
     }
 
-    /// Proposes in a group of this node.
+    /// Proposes an entry to this node's own Raft instance, and returns its index and outcome.
     pub async fn propose_here(
         &self,
         group: GroupId,
@@ -247,8 +247,9 @@ impl Cluster {
         let Some(handle) = self.group(group) else { return Err(ProposeFailure::NotLeader(None)) };
         forks::check(self, group).map_err(ProposeFailure::Rejected)?;
         precheck::check(self, &envelope).map_err(ProposeFailure::Rejected)?;
-        let reject =
-            |reason, message: String| Err(ProposeFailure::Rejected(ServiceError::new(reason, message)));
+        let reject = |reason, message: String| {
+            Err(ProposeFailure::Rejected(ServiceError::new(reason, message)))
+        };
         match handle.propose(envelope, timeout).await {
             Ok(done) => Ok((done.index, done.response)),
             Err(ProposeError::NotLeader { leader: None } | ProposeError::NoQuorum) => {
@@ -269,7 +270,8 @@ impl Cluster {
         }
     }
 
-    /// Positions of those of the groups that this node leads, confirmed by a quorum after the call began.
+    /// Returns the positions of those `groups` that this node leads, confirmed by a quorum after
+    /// the call began.
     pub async fn read_index_here(&self, groups: Vec<GroupId>) -> Vec<(Origin, u64)> {
         // A peer may name a group a million times.
         let mut handles: Vec<Group> = self.groups.read().values().cloned().collect();
@@ -285,7 +287,7 @@ impl Cluster {
         futures::future::join_all(reads).await.into_iter().flatten().collect()
     }
 
-    /// A position of a group that is no older than this call, from wherever its leader is.
+    /// Returns a position of the group that is no older than this call, from the group's leader.
     pub async fn read_index(
         &self,
         group: GroupId,

@@ -46,3 +46,21 @@ impl Cluster {
         sealed.map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_newest_key_that_everybody_holds_is_used() {
+        assert_eq!(common(&[2, 1], &[&[2, 1], &[1, 2]]), Some(2));
+        assert_eq!(common(&[2, 1], &[&[2, 1], &[1]]), Some(1), "not before each holds it");
+        assert_eq!(
+            common(&[2, 1], &[&[2, 1], &[]]),
+            None,
+            "somebody holds none, or has not said so"
+        );
+        assert_eq!(common(&[2], &[&[1]]), None);
+        assert_eq!(common(&[], &[&[]]), None);
+    }
+}

@@ -19,17 +19,18 @@ use tidegate_replica::{Clock, GroupId, NodeId, RegionName, Replica, ReplicaConfi
 use tokio::sync::{Notify, watch};
 
 use crate::{
-    attestation::{self, Attestation, Beside},
     clock::ClusterClock,
     cluster::{Cluster, NodeStatus, OwnHealth},
     config::NodeConfig,
-    forks::Forks,
-    gossip::{Confirm, Driver, Gossip, Queues, Waiting, read_freshness, tombstone_gc::Collection},
+    gossip::{Gossip, Queues},
+    gossip_driver::{Collection, Confirm, Driver, Waiting, read_freshness},
+    histories::Forks,
     local_log::LocalLog,
-    peer_authz::{PeerAuthz, Refill},
+    peer_activity::{PeerAuthz, Refill},
     peers::{Me, Peers, dial::Dialer},
     propagation_delay::PropagationDelay,
     recovery::Recoveries,
+    signing::{self, Attestation, Beside},
     storage::{OpenError, Storage},
     views::Views,
 };
@@ -65,7 +66,7 @@ impl Cluster {
             config.limits.written_bytes_max,
         );
         let local_log = Arc::new(local_log.await?);
-        let node_key = Arc::new(attestation::signing_key(&store, platform.as_ref()).await?);
+        let node_key = Arc::new(signing::signing_key(&store, platform.as_ref()).await?);
         let cluster_key = cluster_key.issuing_as(config.node, Arc::clone(&node_key));
         let attestation = new_attestation(&config, is_new, node_key, &views, &platform, &gossip);
         local_log.sign_with(Arc::clone(&attestation));
@@ -182,7 +183,7 @@ impl GossipTask {
     }
 }
 
-/// Returns the callback with which the driver confirms the positions of groups that this node leads.
+/// Returns the callback that runs a `ReadIndex` in the groups that this node leads.
 fn confirm(cluster: &Arc<Cluster>) -> Confirm {
     let cluster = Arc::downgrade(cluster);
     Arc::new(move |groups| {

@@ -1,4 +1,4 @@
-//! The replicated state of one group, as consensus drives it: model values on the node's store.
+//! The Raft state machine of one group: applies commands to the model and the store.
 
 use core::sync::atomic::{AtomicBool, Ordering};
 use std::{
@@ -17,9 +17,9 @@ use tidegate_replica::{Clock, Dot, Frame, GroupId, Message, Origin, Record, Repl
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
 use crate::{
-    attestation::Attestation,
     audit_outbox::ChangeEvents,
     gossip::{Gossip, Input},
+    signing::Attestation,
     views::Views,
 };
 use tidegate_net::{
@@ -30,23 +30,20 @@ use tidegate_net::{
 mod digests;
 pub mod joining;
 
+pub use crate::recovery::generations;
 pub use digests::Digests;
-
-/// The past generations of a group and where each ended, and its present one.
-pub fn generations(group: GroupId, ended: &[u64]) -> (Vec<(Origin, u64)>, Origin) {
-    let of = |generation| Origin::Group { group, generation };
-    let past = (0..).zip(ended).map(|(generation, end)| (of(generation), *end)).collect();
-    (past, of(u32::try_from(ended.len()).unwrap_or(u32::MAX)))
-}
 
 /// The state of a group of either kind.
 #[derive(Clone, Debug)]
 pub enum AnyState {
+    /// The directory group.
     Directory(DirectoryState),
+    /// An account group.
     Accounts(GroupState),
 }
 
 impl AnyState {
+    /// Returns the empty state of `group`.
     pub fn new(group: GroupId) -> Self {
         if group == GroupId::DIRECTORY {
             Self::Directory(DirectoryState::default())
@@ -76,6 +73,7 @@ impl AnyState {
         }
     }
 
+    /// Merges a stored or replicated record into the state.
     pub fn absorb(&mut self, record: &Record) -> Result<(), tidegate_model::BadRecord> {
         match self {
             Self::Directory(state) => state.absorb(record),
@@ -154,16 +152,23 @@ fn add_to(
 /// What the machines of one node share.
 #[derive(Clone, Debug)]
 pub struct Around {
+    /// The node's store.
     pub store: NodeStore,
+    /// The published view.
     pub views: Arc<Views>,
+    /// State hashes of the groups.
     pub digests: Arc<Digests>,
+    /// Receives committed frames.
     pub gossip: Gossip,
+    /// The node's metrics.
     pub metrics: Arc<Metrics>,
+    /// The node's clocks.
     pub platform: Arc<dyn Platform>,
     /// Where the group's past generations ended.
     pub ended: Vec<u64>,
     /// The greatest apply version that this node knows.
     pub apply_version_max: u32,
+    /// Signs committed frames.
     pub attestation: Arc<Attestation>,
 }
 

@@ -124,11 +124,8 @@ fn read_recovery_key(path: &Path) -> Result<[u8; PUBLIC_KEY_BYTES], OpenError> {
     recovery_public_key(&text).map_err(|e| unusable(e.to_string()))
 }
 
-/// Opens the store. One that was condemned is copied to `set-aside/TIME` first, and then emptied.
-fn open_store(
-    config: &NodeConfig,
-    platform: &dyn Platform,
-) -> Result<NodeStore, StoreError> {
+/// Opens the store. One that is marked for wiping is copied to `set-aside/TIME`, then emptied.
+fn open_store(config: &NodeConfig, platform: &dyn Platform) -> Result<NodeStore, StoreError> {
     if let Some(engine) = platform.engine() {
         let committer = Committer::inline(Arc::clone(&engine));
         return NodeStore::open(engine, committer);
@@ -150,13 +147,9 @@ fn open_store(
     NodeStore::open(engine, committer)
 }
 
-/// Refuses the store of another node, whose votes would count twice, and one that was written with
-/// another cluster key. A store that has nothing of a cluster yet belongs to whoever opens it.
-async fn claim(
-    config: &NodeConfig,
-    key: &ClusterKey,
-    store: &NodeStore,
-) -> Result<(), OpenError> {
+/// Rejects another node's store, whose votes would count twice, and a store written with another
+/// cluster key. An empty store is claimed for this node.
+async fn claim(config: &NodeConfig, key: &ClusterKey, store: &NodeStore) -> Result<(), OpenError> {
     let (check, me) = (key.check_value(), config.node.to_be_bytes());
     let (known, owner) = (store.fact(KEY_CHECK)?, store.fact(OWNER)?);
     if known.as_deref() == Some(&check) && owner.as_deref() == Some(&me) {
@@ -180,8 +173,8 @@ async fn claim(
     Ok(store.committer().commit(&batch).await?)
 }
 
-/// Forgets origins of which there are records beyond the clock: a catch-up that was too large for one step was broken off, and what it
-/// has overwritten is gone. Such an origin is taken anew from its beginning; until then its accounts are not known here.
+/// Drops origins that have records beyond the stored clock. Such records come from an interrupted
+/// catch-up that has already overwritten older ones, so the origin is fetched again in full.
 fn drop_unfinished(store: &NodeStore) -> Result<(), StoreError> {
     let clock = store.clock()?;
     let mut unfinished = BTreeSet::new();
@@ -197,7 +190,7 @@ fn drop_unfinished(store: &NodeStore) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// The view and the digests that the stored records make.
+/// Builds the view and the state hashes from the stored records.
 fn load(store: &NodeStore, secret: [u8; 32]) -> Result<(View, Digests), StoreError> {
     drop_unfinished(store)?;
     let mut states: BTreeMap<GroupId, AnyState> = BTreeMap::new();

@@ -1,4 +1,4 @@
-//! What this node decides on: an immutable view of all groups behind one atomic pointer, and the wait for it to advance.
+//! The published view: an immutable snapshot of all groups behind one atomic pointer.
 
 use std::{sync::Arc, time::Duration};
 
@@ -20,6 +20,7 @@ pub struct Views {
 }
 
 impl Views {
+    /// Publishes the initial view.
     pub fn new(view: View, platform: Arc<dyn Platform>) -> Self {
         Self {
             platform,

@@ -1,4 +1,4 @@
-//! Connections to peers: tonic channels over the platform's byte streams, mutual TLS on top where there is TLS.
+//! Accepts connections: slot limits, the PROXY protocol, the TLS handshake and peer identity.
 
 use std::{io, net::IpAddr, sync::Arc, time::Duration};
 
@@ -43,6 +43,12 @@ async fn secured(
 pub struct Accepted {
     io: BoxedIo,
     identity: PeerIdentity,
+}
+
+impl core::fmt::Debug for Accepted {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Accepted").field("identity", &self.identity).finish_non_exhaustive()
+    }
 }
 
 impl Connected for Accepted {

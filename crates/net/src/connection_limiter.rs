@@ -1,8 +1,8 @@
-//! Who has a place where there are only so many: connections of a door, messages on their way in.
+//! Limits concurrent connections or requests without letting unauthenticated clients starve others.
 //!
-//! A stranger is whoever has not proven yet who he is. Where all places are taken a newcomer gets that
-//! of a stranger: the oldest of those from the address that has most. So whoever takes many places takes
-//! them from himself, and a client that proves itself at once always finds one.
+//! When all slots are taken, a newcomer evicts an unauthenticated holder: the oldest one from the
+//! address that holds the most. A client that floods the listener therefore evicts itself, and a
+//! client that authenticates promptly always finds a slot.
 
 use std::{
     collections::BTreeMap,

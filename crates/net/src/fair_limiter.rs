@@ -1,4 +1,4 @@
-//! What each account may have of something that all accounts use together.
+//! Per-account limits and queues for resources that all accounts share.
 
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -20,6 +20,7 @@ pub struct Permit {
 }
 
 impl FairLimiter {
+    /// Creates a limiter that grants each account up to `most` permits.
     pub fn new(most: usize) -> Arc<Self> {
         Arc::new(Self { most, taken: Mutex::default() })
     }

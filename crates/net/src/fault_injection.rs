@@ -1,7 +1,7 @@
-//! The seeded link model: delay, loss, duplication, reordering, freeze and partition between regions.
+//! Seeded network faults between regions: delay, loss, duplication, reordering and partitions.
 //!
-//! It stands in front of every byte that leaves for a peer, gossip and Raft alike, and exists only on a cluster that was
-//! created in development mode. One seed gives one sequence of verdicts for each ordered pair of regions.
+//! Faults apply to all peer traffic, both gossip and Raft, and only in development mode. A seed
+//! determines the sequence of verdicts for each ordered pair of regions.
 
 pub mod shaper;
 

@@ -1,4 +1,21 @@
-//! TODO
+//! Sockets, TLS, connection limits, outbound HTTP and telemetry. Knows nothing about cluster state.
+//!
+//! All network access, wall-clock time and entropy come from [`platform::Platform`], so the
+//! simulator can run the layers above deterministically.
+//!
+//! | area | modules |
+//! |---|---|
+//! | runtime | [`platform`], [`blocking`] |
+//! | inbound | [`connection`], [`tls`], [`proxy_protocol`] |
+//! | outbound | [`egress`], [`fault_injection`] |
+//! | limits | [`connection_limiter`], [`fair_limiter`] |
+//! | observability | [`telemetry`], [`log_throttle`] |
+//!
+//! # Invariants
+//!
+//! - Every listener bounds its connections and the duration of a handshake.
+//! - A peer's identity comes from its certificate, never from its messages.
+//! - Outbound requests connect only to addresses that were checked after name resolution.
 
 pub mod blocking;
 pub mod connection;

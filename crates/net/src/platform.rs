@@ -1,4 +1,4 @@
-//! The world outside a node behind one trait: sockets, clocks and randomness, so that the simulator can replace it.
+//! The [`Platform`] trait: sockets, clocks and randomness, replaceable by the simulator.
 
 use std::{
     fmt,

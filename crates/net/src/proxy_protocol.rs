@@ -1,8 +1,7 @@
-//! The true address of a client behind a load balancer, by version 2 of the PROXY protocol
+//! Reads the address of a client behind a load balancer, using version 2 of the PROXY protocol
 //! (<https://www.haproxy.org/download/2.9/doc/proxy-protocol.txt>).
 //!
-//! Only addresses that the settings name are believed. Nothing else says where a client is:
-//! `X-Forwarded-For` is never read.
+//! Only the configured proxies are trusted. `X-Forwarded-For` is never read.
 
 use std::{
     io,

@@ -1,4 +1,4 @@
-//! Metrics of one node in Prometheus' words, and the traces that follow a change across nodes.
+//! Prometheus metrics, logging and distributed tracing.
 
 pub mod metrics;
 pub mod server;

@@ -1,6 +1,10 @@
-//! Mutual TLS between nodes and TLS towards clients: who a certificate says that a peer is.
+//! Mutual TLS between nodes, TLS for clients, and the node identity in a certificate.
 
-use std::{io, path::{Path, PathBuf}, sync::Arc};
+use std::{
+    io,
+    path::{Path, PathBuf},
+    sync::Arc,
+};
 
 use rustls::{
     ClientConfig, RootCertStore, ServerConfig,
@@ -31,7 +35,9 @@ pub struct TlsFiles {
 /// TLS of one node.
 #[derive(Clone)]
 pub struct NodeTls {
+    /// Accepts gRPC clients: HTTP/2 only.
     pub clients: TlsAcceptor,
+    /// Accepts AWS clients and browsers: HTTP/2 or HTTP/1.1.
     pub aws: TlsAcceptor,
     peers: TlsAcceptor,
     dial: TlsConnector,
@@ -66,6 +72,7 @@ pub enum TlsError {
     Unusable(#[source] Box<dyn std::error::Error + Send + Sync>),
 }
 
+/// Reads all certificates in a PEM file.
 pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, TlsError> {
     let fail = |source| TlsError::Pem { path: path.display().to_string(), source };
     CertificateDer::pem_file_iter(path).map_err(fail)?.collect::<Result<_, _>>().map_err(fail)
@@ -77,6 +84,7 @@ pub fn node_name(cluster: &str, node: NodeId) -> String {
 }
 
 impl NodeTls {
+    /// Loads a node's certificate, key and CAs. `cluster` is the cluster's name.
     pub fn load(config: &TlsFiles, cluster: &str) -> Result<Self, TlsError> {
         let unusable = |e: Box<dyn std::error::Error + Send + Sync>| TlsError::Unusable(e);
         let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());

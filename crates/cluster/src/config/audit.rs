@@ -1,4 +1,4 @@
-//! The settings of the audit trail. See `docs/audit.md` for how to choose.
+//! The `[audit]` configuration section. See `docs/audit.md`.
 
 use std::{collections::BTreeSet, path::PathBuf};
 

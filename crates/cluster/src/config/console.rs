@@ -1,4 +1,4 @@
-//! The settings of the console.
+//! The `[console]` configuration section.
 
 use std::path::PathBuf;
 

@@ -43,8 +43,8 @@ impl Target {
         self.url().host().unwrap_or_default().to_ascii_lowercase()
     }
 
-    /// The bucket and the prefix that digests name; `None`: the sink gets no files. A folder stands
-    /// for a bucket with the sink's name.
+    /// Returns the bucket and prefix that digests name, or `None` if the sink receives no files. A
+    /// folder counts as a bucket with the sink's name.
     pub fn bucket(&self) -> Option<(String, String)> {
         let url = self.url();
         let path = url.path().trim_matches('/');
@@ -56,7 +56,7 @@ impl Target {
         Some((bucket.to_owned(), prefix.to_owned()))
     }
 
-    /// Refuses settings that can't work, with a sentence for people.
+    /// Validates the settings. The error is a user-facing message.
     pub fn check(&self, has_secret: bool) -> Result<(), &'static str> {
         let require = |holds: bool, rule| if holds { Ok(()) } else { Err(rule) };
         let is_plain =

@@ -1,4 +1,4 @@
-//! Settings are read strictly.
+//! Tests of configuration parsing and validation.
 
 use super::*;
 

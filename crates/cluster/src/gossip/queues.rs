@@ -1,24 +1,22 @@
-//! What waits for the driver: what nodes write in a queue of its own, ahead of all else.
+//! The driver's input queues. Node-local records have their own, with priority.
 
-use tidegate_replica::{Turns, Frame, Turn, Weight};
+use tidegate_replica::{Frame, Turn, Turns, Weight};
 use tokio::sync::mpsc;
 
-#[cfg(doc)]
-use super::Driver;
 use super::Input;
 
-/// What [`Driver::run`] empties.
+/// The receiving ends of the driver's input queues.
 #[derive(Debug)]
-pub struct Queues {
-    pub(super) urgent: mpsc::Receiver<Input>,
-    pub(super) rest: mpsc::Receiver<Input>,
+pub(crate) struct Queues {
+    pub(crate) urgent: mpsc::Receiver<Input>,
+    pub(crate) rest: mpsc::Receiver<Input>,
     /// Whose turn it is.
-    pub(super) turns: Turns,
+    pub(crate) turns: Turns,
 }
 
 impl Queues {
     /// The next input of this turn, where there is one already.
-    pub(super) fn next(&mut self) -> Option<Input> {
+    pub(crate) fn next(&mut self) -> Option<Input> {
         let turn = self.turns.next(!self.urgent.is_empty(), !self.rest.is_empty());
         let (queue, urgent) = match turn {
             Turn::Urgent => (&mut self.urgent, true),
@@ -31,7 +29,7 @@ impl Queues {
     }
 
     /// Waits for an input, the first of a turn; `None`: there will be no more.
-    pub(super) async fn wait(&mut self) -> Option<Input> {
+    pub(crate) async fn wait(&mut self) -> Option<Input> {
         if let Some(input) = self.next() {
             return Some(input);
         }

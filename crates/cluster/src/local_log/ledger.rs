@@ -1,4 +1,4 @@
-//! Counts the room that each node's records take, so that no writer fills the stores of all others.
+//! Tracks the size of each node's records, so that no writer can fill the other nodes' stores.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Appending on a store in memory: durable and decided on before anybody is told, numbered on after a restart.
+//! Tests that appends are durable and published before they are sent, and survive a restart.
 
 use prost::Message as _;
 use tidegate_model::region::{

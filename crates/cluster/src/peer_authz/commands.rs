@@ -1,4 +1,4 @@
-//! Says which commands a peer may bring to a leader.
+//! Determines which commands a peer may forward to a leader.
 
 use bytes::Bytes;
 use tidegate_model::{

@@ -1,11 +1,10 @@
-//! Bounds and proves one message of gossip, on the task of its stream, before the machine sees it.
+//! Bounds and verifies a gossip message, on its stream's task, before the driver sees it.
 
 use bytes::Bytes;
 use prost::Message as _;
 use tidegate_model::{
     DirectoryState, Key,
     record::{ApplyVersion, Placement},
-    region::LAST_USED_MILLIS_MAX,
 };
 use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, Record};
@@ -13,7 +12,9 @@ use tidegate_service::View;
 use tonic::{Status, metadata::MetadataValue};
 
 use super::{check_trusted, membership};
-use crate::{attestation::Refused, cluster::Cluster, forks, gossip::Input, peers::EVICTED};
+use crate::{
+    cluster::Cluster, forks, gossip::Input, local_log::is_gone, peers::EVICTED, signing::Refused,
+};
 
 /// A peer may know so many groups, or generations of the directory, that have not arrived here.
 pub(super) const UNHEARD_OF: usize = 64;
@@ -26,13 +27,6 @@ pub(super) fn check_not_evicted(view: &View, peer: NodeId) -> Result<(), Status>
     let mut refusal = Status::permission_denied(format!("{peer} was evicted"));
     refusal.metadata_mut().insert(EVICTED, MetadataValue::from_static("1"));
     Err(refusal)
-}
-
-/// True if nothing that a node wrote can count any more at `now`, in milliseconds since the Unix epoch.
-pub(crate) fn is_gone(directory: &DirectoryState, node: NodeId, now: u64) -> bool {
-    let left = directory.departed(node.0).map(|gone| gone.at);
-    directory.is_distrusted(node.0)
-        || left.is_some_and(|at| now > at.saturating_add(LAST_USED_MILLIS_MAX))
 }
 
 /// True if the directory gives an origin a place in clocks.

@@ -23,27 +23,27 @@ use tower::service_fn;
 use super::Peers;
 use crate::views::Views;
 
-/// How long one try at a connection may take. Longer than three times the longest round trip on earth.
-const TRY_MAX: Duration = Duration::from_secs(2);
-/// When another try begins beside one that has not come up: what was sent while the network lost everything the kernel sends again only after
-/// one second, then two, then four. So a healed way is found within about this long, and not within the kernel's patience.
-const TRY_EVERY: Duration = Duration::from_millis(500);
-/// How long a connection may take to come up, over all tries.
+/// Timeout of one connection attempt: more than three times the longest round trip on Earth.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Delay before another attempt starts in parallel. The kernel retransmits a lost SYN only after 1,
+/// 2 and 4 s; fresh attempts detect a healed partition sooner.
+const ATTEMPT_INTERVAL: Duration = Duration::from_millis(500);
+/// Timeout for establishing a connection, across all attempts.
 const CONNECT_MAX: Duration = Duration::from_secs(6);
-/// A peer that does not answer a keep-alive for this long is dialled anew.
+/// Interval and timeout of keep-alive pings.
 const KEEP_ALIVE: Duration = Duration::from_secs(1);
 
-/// Makes connections.
+/// Connection factory for peers.
 #[derive(Clone, Debug)]
-pub struct Dialer {
-    pub platform: Arc<dyn Platform>,
-    pub tls: Option<NodeTls>,
-    pub views: Arc<Views>,
+pub(crate) struct Dialer {
+    pub(crate) platform: Arc<dyn Platform>,
+    pub(crate) tls: Option<NodeTls>,
+    pub(crate) views: Arc<Views>,
     /// The check value of the cluster key.
-    pub key_check: [u8; 8],
+    pub(crate) key_check: [u8; 8],
 }
 
-/// Stands before the id of the caller's cluster in the user agent of calls between nodes.
+/// Precedes the caller's cluster id in the user agent of peer requests.
 const AGENT: &str = "tidegate-cluster/";
 
 /// Precedes [`PROTOCOL`] and the check value of the caller's cluster key.
@@ -51,7 +51,7 @@ const KEY: &str = "key/";
 /// The version of the peer protocol. It is part of the key check because all builds compare that,
 /// so builds with different protocols reject each other in both directions.
 const PROTOCOL: &str = "v2-";
-/// A node that knows its cluster refuses a caller with another cluster key by this sentence.
+/// The error message with which a member rejects a caller that has another cluster key.
 pub const OTHER_KEY: &str = "the cluster has another cluster key";
 
 /// Returns the key check in a request, or an error if the caller speaks another protocol version.
@@ -80,11 +80,11 @@ pub fn check_key(peers: &Peers, metadata: &MetadataMap) -> Result<(), Status> {
     }))
 }
 
-/// The cluster that a caller says he is of. A node that is new knows none yet.
+/// The cluster id that a caller claims. A new node has none yet.
 #[derive(Clone, Debug)]
 pub struct CallersCluster(Option<String>);
 
-/// What a call between nodes says of its caller's cluster.
+/// Returns the cluster id that a peer request claims.
 pub fn cluster_of(metadata: &MetadataMap) -> CallersCluster {
     let agent = metadata.get("user-agent").and_then(|agent| agent.to_str().ok());
     let id = agent.and_then(|agent| agent.strip_prefix(AGENT)?.split(' ').next());
@@ -92,8 +92,8 @@ pub fn cluster_of(metadata: &MetadataMap) -> CallersCluster {
 }
 
 impl CallersCluster {
-    /// Refuses another cluster than this node's. A stream asks again with each message: the node may have learned since
-    /// which one it is of.
+    /// Rejects a caller from another cluster. Streams repeat this for each message, because this
+    /// node may learn its own cluster id later.
     pub fn check(&self, peers: &Peers) -> Result<(), Status> {
         let view = peers.dialer.views.load();
         let (theirs, ours) = (self.0.as_deref(), view.directory.cluster().map(|c| c.id.as_str()));
@@ -105,18 +105,18 @@ impl CallersCluster {
 }
 
 impl Dialer {
-    /// The first of several tries that comes up; a refusal ends them all.
+    /// Returns the result of the first attempt that does not time out.
     async fn dial(&self, node: NodeId, address: &str) -> io::Result<BoxedIo> {
-        let mut tries = FuturesUnordered::new();
+        let mut attempts = FuturesUnordered::new();
         loop {
-            tries.push(tokio::time::timeout(TRY_MAX, self.try_to_dial(node, address)));
-            let again = tokio::time::sleep(TRY_EVERY);
+            attempts.push(tokio::time::timeout(ATTEMPT_TIMEOUT, self.attempt(node, address)));
+            let again = tokio::time::sleep(ATTEMPT_INTERVAL);
             tokio::pin!(again);
             loop {
                 tokio::select! {
                     biased;
-                    Some(tried) = tries.next() => {
-                        if let Ok(done) = tried {
+                    Some(result) = attempts.next() => {
+                        if let Ok(done) = result {
                             return done;
                         }
                     }
@@ -126,7 +126,7 @@ impl Dialer {
         }
     }
 
-    async fn try_to_dial(&self, node: NodeId, address: &str) -> io::Result<BoxedIo> {
+    async fn attempt(&self, node: NodeId, address: &str) -> io::Result<BoxedIo> {
         let io = self.platform.connect(address).await?;
         match &self.tls {
             Some(tls) => tls.dial_peer(io, node).await,
@@ -135,7 +135,7 @@ impl Dialer {
     }
 
     /// Opens an HTTP/2 connection to the node that should be at `address`.
-    pub async fn channel(
+    pub(crate) async fn channel(
         &self,
         node: NodeId,
         address: &str,

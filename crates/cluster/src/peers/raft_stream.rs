@@ -1,5 +1,6 @@
-//! Raft's messages to one peer: one stream there and back for all groups, instead of a call each. Answers carry the number of what
-//! they answer, so that a slow fsync of one group holds up no other.
+//! One bidirectional stream per peer for the Raft messages of all groups.
+//!
+//! Responses carry the id of their request, so one group's slow fsync does not block the others.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -13,8 +14,8 @@ use tidegate_replica::NodeId;
 use tokio::sync::{mpsc, oneshot};
 use tokio_stream::wrappers::ReceiverStream;
 
-use crate::peers::{CallError, PEER_MESSAGE_MAX};
 use super::dial::Dialer;
+use crate::peers::{CallError, PEER_MESSAGE_MAX};
 
 /// Messages that may wait for the stream to one peer. Past it the sender is told at once.
 const WAITING_MAX: usize = 1_024;
@@ -27,7 +28,7 @@ type Reply = oneshot::Sender<Result<Bytes, CallError>>;
 
 /// A message on its way, and who waits for the answer.
 #[derive(Debug)]
-pub struct Asked {
+pub(crate) struct Asked {
     message: RaftMessage,
     reply: Reply,
 }
@@ -38,13 +39,13 @@ pub(crate) struct RaftLane(mpsc::Sender<Asked>);
 
 impl RaftLane {
     /// The lane, and what its [`Carrier`] empties.
-    pub fn new() -> (Self, mpsc::Receiver<Asked>) {
+    pub(crate) fn new() -> (Self, mpsc::Receiver<Asked>) {
         let (tx, rx) = mpsc::channel(WAITING_MAX);
         (Self(tx), rx)
     }
 
     /// Sends a message and waits for its answer, without an end: the caller has a deadline.
-    pub async fn ask(&self, message: RaftMessage) -> Result<Bytes, CallError> {
+    pub(crate) async fn ask(&self, message: RaftMessage) -> Result<Bytes, CallError> {
         let (reply, answer) = oneshot::channel();
         self.0.try_send(Asked { message, reply }).map_err(|_| CallError::Broken)?;
         answer.await.unwrap_or(Err(CallError::Broken))
@@ -53,13 +54,13 @@ impl RaftLane {
 
 /// Keeps the stream to one peer open, and hands answers to those who wait.
 pub(crate) struct Carrier {
-    pub dialer: Dialer,
-    pub node: NodeId,
-    pub address: String,
+    pub(crate) dialer: Dialer,
+    pub(crate) node: NodeId,
+    pub(crate) address: String,
 }
 
 impl Carrier {
-    pub async fn run(self, mut asked: mpsc::Receiver<Asked>) {
+    pub(crate) async fn run(self, mut asked: mpsc::Receiver<Asked>) {
         // Dialled when there is something to say: most nodes share no group.
         while let Some(first) = asked.recv().await {
             let mut unanswered = Unanswered::default();

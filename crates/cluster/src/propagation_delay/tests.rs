@@ -1,4 +1,4 @@
-//! What is held decides in its group's order, when its time has come or when it is released, and the same seed gives the same times.
+//! Tests that held changes are published in order, on time and deterministically.
 
 use super::*;
 

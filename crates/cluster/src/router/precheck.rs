@@ -1,4 +1,4 @@
-//! What a leader refuses before it costs an entry: the writes of who is contained, and lifts that its own view does not bear out.
+//! Checks that a leader runs against its own view before it appends a proposal to the log.
 
 use std::sync::Arc;
 
@@ -6,13 +6,15 @@ use bytes::Bytes;
 use tidegate_model::{Command, Envelope, SetQuota, command::caller_kind};
 use tidegate_policy::AccountId;
 use tidegate_service::{
-    Caller, Reason, ServiceError, View, account_arn, check_foreign_lift, check_standing, is_operator,
+    Caller, Reason, ServiceError, View, account_arn, check_foreign_lift, check_standing,
+    is_operator,
 };
 
 use crate::cluster::Cluster;
 
-/// Refuses a proposal whose caller is contained as this node has it, and a lift whose caller may not. Whom this node does not know it leaves
-/// to apply, but for lifts and quotas: those of another account's operator nobody else looks at.
+/// Rejects a proposal from a quarantined caller, and unauthorized quarantine lifts and quota
+/// changes. An unknown caller is left to the state machine, except for lifts and quotas: those can
+/// cross accounts, and nothing else checks them.
 pub(super) fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError> {
     // What can't be read is refused when it is applied.
     let Ok(envelope) = Envelope::from_bytes(bytes) else { return Ok(()) };

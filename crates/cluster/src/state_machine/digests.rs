@@ -1,4 +1,4 @@
-//! What the states of groups hash to: kept as records come and go, and as it was when each was published.
+//! State hashes of Raft groups: the running value, and the value at the last publication.
 
 use std::collections::BTreeMap;
 
@@ -46,6 +46,7 @@ impl Digests {
         self.published.lock().get(&group).copied()
     }
 
+    /// Updates the hashes for records that were written or replaced.
     pub fn change(&self, changes: &[Change]) {
         let mut digests = self.groups.lock();
         for change in changes {
@@ -106,6 +107,7 @@ impl Digests {
         self.groups.lock().remove(&group);
     }
 
+    /// Returns the current hashes of `groups`.
     pub fn of(&self, groups: impl IntoIterator<Item = GroupId>) -> Vec<(GroupId, [u8; 32])> {
         let digests = self.groups.lock();
         groups.into_iter().map(|g| (g, digests.get(&g).unwrap_or(&self.empty).to_bytes())).collect()

@@ -1,5 +1,8 @@
-//! What is written down while a node that begins to vote in a group makes it anew from its log: how far it knew the group before. Until
-//! the log has come so far, a restart would show an older state, so that no freshness from before counts.
+//! Records the position that a new voter had reached by gossip, while it rebuilds the group from
+//! the log.
+//!
+//! Until the log reaches that position, a restart would expose older state, so freshness recorded
+//! earlier must not be used.
 
 use core::ops::Bound;
 

@@ -1,4 +1,4 @@
-//! A group's machine on a store in memory: what it hands on, what a snapshot brings, and what becomes of a group that gossip brought before.
+//! Tests of the state machine: emitted frames, snapshots, and taking over a group from gossip.
 
 mod outbox;
 

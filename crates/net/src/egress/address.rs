@@ -1,4 +1,4 @@
-//! Which addresses a node may ask on behalf of an account: whoever registers a provider must not get a view of the node's own network.
+//! Classifies IP addresses, so that an account cannot use a node to reach its internal network.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 

@@ -1,4 +1,4 @@
-//! One bounded GET of a public document: over TLS, from an address that may be asked, without redirects, within a time and a size.
+//! The outbound HTTP client: permitted addresses only, no redirects, bounded time and size.
 
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -80,8 +80,17 @@ impl core::fmt::Debug for Fetcher {
 
 /// A form to post.
 pub struct Post {
+    /// The URL-encoded body.
     pub form: String,
+    /// The value of the `Authorization` header.
     pub authorization: Option<String>,
+}
+
+impl core::fmt::Debug for Post {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        // Both fields contain credentials.
+        f.debug_struct("Post").finish_non_exhaustive()
+    }
 }
 
 /// Where a URL leads.
@@ -177,7 +186,7 @@ impl Fetcher {
         if status.is_success() { Ok(()) } else { Err(format!("it answered {status}")) }
     }
 
-    /// The document at a URL. `thumbprints`: of certificates that are trusted besides.
+    /// Fetches a document. `thumbprints` identify additional trusted certificates.
     pub async fn get(
         &self,
         url: &str,
@@ -187,7 +196,7 @@ impl Fetcher {
         self.request(url, None, thumbprints, development).await
     }
 
-    /// The same, or the answer to a form.
+    /// Like [`Self::get`], but sends a POST request if `post` is given.
     pub async fn request(
         &self,
         url: &str,

@@ -1,5 +1,4 @@
-//! Whether a server is the identity provider that it should be: by the authorities that everybody trusts, or by a thumbprint that the account
-//! has registered.
+//! Verifies a server's certificate against public CAs or an account's registered thumbprints.
 
 use std::sync::Arc;
 

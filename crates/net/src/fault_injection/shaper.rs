@@ -1,4 +1,4 @@
-//! One direction of one lane to one peer: messages wait here for as long as the link model says.
+//! Applies the link model to one direction of one stream to a peer.
 
 use std::{
     cmp::Reverse,
@@ -22,7 +22,9 @@ const WAITING_MAX: usize = 65_536;
 /// The two ends of a link.
 #[derive(Clone, Debug)]
 pub struct Ends {
+    /// The sending region.
     pub from: RegionName,
+    /// The receiving region.
     pub to: RegionName,
 }
 

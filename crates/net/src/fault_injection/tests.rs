@@ -1,4 +1,4 @@
-//! The link model keeps its word: same seed, same fate; bad numbers are refused.
+//! Tests that the link model is deterministic and rejects invalid parameters.
 
 use super::*;
 

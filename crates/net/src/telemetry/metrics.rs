@@ -1,4 +1,4 @@
-//! The metrics of one node. Base units, no principal or account in a label.
+//! A node's metrics. Values use base units, and no label names a principal or an account.
 
 use std::sync::atomic::AtomicU64;
 
@@ -19,51 +19,68 @@ pub(crate) type Seconds = Gauge<f64, AtomicU64>;
 /// The effect of a decision.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct EffectLabel {
+    /// The effect's name.
     pub effect: &'static str,
 }
 
 /// One of the node's own certificates.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct CertificateLabel {
+    /// `node`, `authority` or `console`.
     pub certificate: &'static str,
 }
 
 /// A group.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct GroupLabel {
+    /// The Raft group's id.
     pub group: u32,
 }
 
 /// Another node.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct NodeLabel {
+    /// The node's id.
     pub node: String,
 }
 
 /// Where a change came from and where it has arrived.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct RouteLabel {
+    /// The region in which the change was made.
     pub from_region: String,
+    /// The region in which it became visible.
     pub to_region: String,
+    /// `upper` or `estimate`.
     pub bound: &'static str,
 }
 
 /// What a refused request was refused for.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct ReasonLabel {
+    /// The error's name.
     pub reason: String,
 }
 
 /// A rule of the audit trail's alarms.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct RuleLabel {
+    /// The rule's name.
     pub rule: String,
 }
 
 /// One of the operator's sinks.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
 pub struct SinkLabel {
+    /// The sink's name.
     pub sink: String,
+}
+
+/// A background controller.
+#[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
+pub struct ControllerLabel {
+    /// The controller's name.
+    pub controller: &'static str,
 }
 
 fn latencies() -> Histogram {
@@ -78,27 +95,52 @@ fn decisions() -> Histogram {
 #[derive(Debug)]
 pub struct Metrics {
     registry: Registry,
+    /// Authorization decisions, by effect.
     pub decisions: Family<EffectLabel, Counter>,
+    /// Time to evaluate a decision, excluding the network.
     pub decision_duration: Histogram,
-    pub(crate) decision_lag: Histogram,
+    /// Staleness bounds reported with decisions.
+    pub decision_lag: Histogram,
+    /// Time from a commit until another node has published it.
     pub propagation: Family<RouteLabel, Histogram>,
+    /// Time from a node-local write until another node has published it.
     pub region_ack: Family<RouteLabel, Histogram>,
+    /// Position of the published view in each group.
     pub applied: Family<GroupLabel, Gauge>,
+    /// Tombstones that have not been collected.
     pub tombstones: Gauge,
+    /// Staleness bound of each group.
     pub staleness: Family<GroupLabel, Seconds>,
+    /// Time since each peer's last message.
     pub peer_last_heard: Family<NodeLabel, Seconds>,
+    /// Rejected requests, by reason.
     pub refused: Family<ReasonLabel, Counter>,
+    /// Expiry of each certificate, in Unix seconds.
     pub certificate_ends: Family<CertificateLabel, Gauge>,
+    /// Time of the last complete backup, in Unix seconds; 0 if there was none.
     pub last_backup: Gauge,
+    /// Conditions that need an operator's attention.
     pub alarms: Counter,
+    /// State hashes that differed at equal positions.
     pub digest_mismatches: Counter,
+    /// Records merged from gossip.
     pub merged_records: Counter,
+    /// Records committed by this node's groups.
     pub committed_records: Counter,
+    /// Audit records written.
     pub audit_records: Counter,
+    /// Audit records dropped.
     pub audit_dropped: Counter,
-    pub(crate) audit_failing: Gauge,
+    /// 1 while the audit log cannot be written.
+    pub audit_failing: Gauge,
+    /// Audit alarms, by rule.
     pub audit_alarms: Family<RuleLabel, Counter>,
+    /// 1 for each sink whose delivery is failing.
     pub audit_sink_failing: Family<SinkLabel, Gauge>,
+    /// The Unix time of each controller's last successful pass, in seconds.
+    pub controller_last_success: Family<ControllerLabel, Gauge>,
+    /// Failed passes, by controller.
+    pub controller_errors: Family<ControllerLabel, Counter>,
 }
 
 impl Metrics {
@@ -127,9 +169,12 @@ impl Metrics {
             audit_failing: Gauge::default(),
             audit_alarms: Family::default(),
             audit_sink_failing: Family::default(),
+            controller_last_success: Family::default(),
+            controller_errors: Family::default(),
         };
         metrics.register();
         metrics.register_audit();
+        metrics.register_controllers();
         metrics
     }
 
@@ -190,6 +235,20 @@ impl Metrics {
             "committed_records",
             "Records that this node's groups committed",
             self.committed_records.clone(),
+        );
+    }
+
+    fn register_controllers(&mut self) {
+        let r = self.registry.sub_registry_with_prefix("tidegate");
+        r.register(
+            "controller_last_success_timestamp_seconds",
+            "When each controller last completed a pass; 0: never",
+            self.controller_last_success.clone(),
+        );
+        r.register(
+            "controller_errors",
+            "Failed passes, by controller",
+            self.controller_errors.clone(),
         );
     }
 

@@ -1,4 +1,4 @@
-//! Traces: one trace follows a change from the write through push and merge to the decision, across nodes.
+//! Logging and tracing. One trace follows a change across nodes, from the write to a decision.
 
 use std::io::IsTerminal;
 

@@ -1,4 +1,4 @@
-//! What the driver hears of others, and how it holds the end of a catch-up against what vouches for it.
+//! Handles peer messages, and verifies the final state of a catch-up against its signature.
 
 use std::{collections::BTreeMap, time::Duration};
 
@@ -6,7 +6,7 @@ use tidegate_replica::{Answer, CaughtUp, Clock, Message, NodeId, Record};
 use tidegate_store::{Batch, Change, StoreError};
 
 use super::Driver;
-use crate::attestation::{Vouched, vouched_state};
+use crate::signing::{Vouched, vouched_state};
 
 impl Driver {
     pub(super) fn hear(&mut self, now: Duration, from: NodeId, message: Message) {

@@ -1,4 +1,4 @@
-//! The store as a source of catch-ups: what vouches for the state at their end.
+//! The store as a catch-up source that supplies the signature for the final state.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::Message as _;
@@ -9,9 +9,9 @@ use tidegate_store::{Batch, NodeStore, Tree};
 use super::{Attestation, BatchProof};
 
 /// A store, and what is known of who vouches for what is in it.
-pub struct Vouched<'a> {
-    pub store: &'a NodeStore,
-    pub attestation: &'a Attestation,
+pub(crate) struct Vouched<'a> {
+    pub(crate) store: &'a NodeStore,
+    pub(crate) attestation: &'a Attestation,
 }
 
 fn key(group: GroupId) -> Bytes {
@@ -19,7 +19,7 @@ fn key(group: GroupId) -> Bytes {
 }
 
 /// Notes in the batch that brings a group to a position what vouches for its state there.
-pub fn put_head(batch: &mut Batch, origin: Origin, position: u64, proof: &Bytes) {
+pub(crate) fn put_head(batch: &mut Batch, origin: Origin, position: u64, proof: &Bytes) {
     let Some(group) = origin.group() else { return };
     let mut row = BytesMut::with_capacity(21 + proof.len());
     row.put_slice(&origin.to_bytes());

@@ -1,4 +1,4 @@
-//! What the driver does for what nodes write: records into the view, a fresh incarnation where one is needed, and what is over forgotten.
+//! Maintains node-local records: publication, new incarnations and expiry.
 
 use std::{sync::Arc, time::Duration};
 
@@ -10,8 +10,7 @@ use tidegate_store::StoreError;
 
 use super::Driver;
 use crate::{
-    local_log::{SWEEP_EVERY, Writing},
-    peer_authz::gossip::is_gone,
+    local_log::{SWEEP_EVERY, Writing, is_gone},
     state_machine::{AnyState, generations, joining},
 };
 

@@ -1,11 +1,11 @@
-//! From the machine into the store: many merges at once where their keys repeat, and few enough that whoever shares this thread goes on.
+//! Writes merges to the store, in batches small enough not to starve other tasks.
 
 use tidegate_model::region::check_writer;
 use tidegate_replica::{Clock, MergeBatch};
 use tidegate_store::StoreError;
 
 use super::Driver;
-use crate::attestation::put_head;
+use crate::signing::put_head;
 use tidegate_net::telemetry::trace;
 
 /// Records that are stored in one step: within some milliseconds.

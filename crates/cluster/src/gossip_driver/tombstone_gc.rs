@@ -1,4 +1,4 @@
-//! Which tombstones may go: those that every member has decided on for a while.
+//! Collects tombstones that every member has published for at least the grace period.
 
 use core::time::Duration;
 use std::{
@@ -9,7 +9,7 @@ use std::{
 use tidegate_replica::{Clock, Origin};
 use tidegate_store::{Batch, StoreError};
 
-use crate::gossip::Driver;
+use super::Driver;
 
 /// Looks that are remembered within the grace.
 const LOOKS: u32 = 4;
@@ -20,7 +20,7 @@ const COLLECT_AT_ONCE: usize = 256;
 
 /// Remembers what was stable when.
 #[derive(Debug)]
-pub struct Collection {
+pub(crate) struct Collection {
     grace: Duration,
     /// (monotonic time, what every member decided on), ascending.
     looks: VecDeque<(Duration, Clock)>,
@@ -28,18 +28,18 @@ pub struct Collection {
 
 impl Collection {
     /// Nothing was seen yet. `grace`: how long a position is stable before tombstones up to it go.
-    pub fn new(grace: Duration) -> Self {
+    pub(crate) fn new(grace: Duration) -> Self {
         Self { grace, looks: VecDeque::new() }
     }
 
     /// Whether it is time to look again.
-    pub fn is_due(&self, now: Duration) -> bool {
+    pub(crate) fn is_due(&self, now: Duration) -> bool {
         let pause = PAUSE_MIN.max(self.grace / LOOKS);
         self.looks.back().is_none_or(|(at, _)| now >= *at + pause)
     }
 
     /// Takes what is stable now, and gives what has been for the grace.
-    pub fn look(&mut self, now: Duration, stable: Clock) -> Option<Clock> {
+    pub(crate) fn look(&mut self, now: Duration, stable: Clock) -> Option<Clock> {
         self.looks.push_back((now, stable));
         let mut ripe = None;
         while self.looks.front().is_some_and(|(at, _)| *at + self.grace <= now) {
@@ -52,7 +52,7 @@ impl Collection {
 impl Driver {
     /// Collects some tombstones that no member needs any more. Those of a group that this node votes in go with the next write of it, so
     /// that nothing but its log changes its rows.
-    pub fn collect(&mut self, now: Duration) -> Result<(), StoreError> {
+    pub(crate) fn collect(&mut self, now: Duration) -> Result<(), StoreError> {
         if self.collection.is_due(now) {
             if let Some(ripe) = self.collection.look(now, self.replica.stable_clock()) {
                 self.collecting = ripe.clone();

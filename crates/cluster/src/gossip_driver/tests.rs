@@ -1,4 +1,4 @@
-//! The driver's queues: what nodes write waits behind no more than one step of what groups do.
+//! Tests that node-local records wait for at most one step of group traffic.
 
 mod forgeries;
 
@@ -7,13 +7,13 @@ use tidegate_model::{
     record::User,
     region::{Quarantine, RegionKey, Target, target_kind},
 };
-use tidegate_replica::{Record, RegionName, ReplicaConfig, Stamp};
+use tidegate_replica::{Dot, Record, RegionName, ReplicaConfig, Stamp};
 use tidegate_service::View;
 use tidegate_store::{Committer, Engine, MemoryEngine};
 
 use super::*;
-use crate::peers::{Me, Peers};
-use tidegate_net::{connection::Dialer, fault_injection::LinkModel, platform::TokioPlatform};
+use crate::peers::{Me, Peers, dial::Dialer};
+use tidegate_net::{fault_injection::LinkModel, platform::TokioPlatform};
 
 const ACCOUNT: u64 = 123_456_789_012;
 const HOME: NodeId = NodeId(1);

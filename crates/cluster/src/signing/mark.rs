@@ -1,4 +1,4 @@
-//! The signatures of a node under what it says of its store and of its logs.
+//! A node's signatures over its store counters and log histories.
 
 use bytes::Bytes;
 use tidegate_authn::verify_signature;

@@ -1,4 +1,4 @@
-//! From merged to decided on: durable first, then in the view in one step, then told.
+//! Publishes merges: makes them durable, updates the view atomically, then acknowledges.
 
 use std::time::Duration;
 
@@ -39,7 +39,7 @@ impl Driver {
         Ok(())
     }
 
-    /// Answers [`Gossip::hand_over`](super::Gossip::hand_over), unless a merge of such a group still waits for the disk.
+    /// Answers [`Gossip::hand_over`](crate::gossip::Gossip::hand_over), unless a merge of such a group still waits for the disk.
     pub(super) fn end_hand_over(&mut self) {
         let is_own =
             |(origin, _): &(Origin, u64)| origin.group().is_some_and(|g| self.replica.votes_in(g));

@@ -1,11 +1,11 @@
-//! A read replica that was taken answers a question about a group: whatever it leaves out, puts in or alters, nothing of it is taken.
+//! Tests that a catch-up forged by a compromised read replica is rejected.
 
 use prost::Message as _;
 use tidegate_replica::{Continuation, Proof, Records as _};
 
 use super::*;
-use crate::attestation::{Vouched, tests as keys};
 use crate::gossip::{Examined, Verdict};
+use crate::signing::{Vouched, tests as keys};
 
 const GROUP: GroupId = GroupId(1);
 const ORIGIN: Origin = Origin::Group { group: GROUP, generation: 0 };

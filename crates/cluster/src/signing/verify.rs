@@ -1,4 +1,4 @@
-//! What is verified of a message before the convergence machine sees it. It runs beside the machine, on the task of the peer's stream.
+//! Verifies the signatures of a gossip message, on the task of the peer's stream.
 
 use bytes::Bytes;
 use prost::Message as _;

@@ -1,15 +1,16 @@
-//! A reader holds its own state of each group against the hash that a voter signed for it.
+//! Compares a read replica's state of each group with the hash that a voter signed.
 //!
-//! Digests of two nodes can be compared only at equal positions. This check needs no peer, so it also works
-//! for a reader that is behind, and in a group that never rests. See `docs/adr/0145-a-reader-examines-itself.md`.
+//! Two nodes can compare digests only at equal positions. This check needs no peer, so it also
+//! works on a lagging replica and in a group that is never idle. See
+//! `docs/adr/0145-a-reader-examines-itself.md`.
 
 use std::time::Duration;
 
 use tidegate_replica::{GroupId, NodeId};
 
 use super::Driver;
-use crate::attestation::Vouched;
 use crate::gossip::{Examined, Verdict};
+use crate::signing::Vouched;
 
 /// The pause between two checks of all groups.
 const EXAMINE_EVERY: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-//! What is signed, and the bytes that carry a signature: proofs of frames and states, and of single records of nodes.
+//! Wire formats of signatures over frames, group states and node-local records.
 
 use bytes::{Buf, Bytes};
 use prost::{

@@ -1,4 +1,4 @@
-//! What a taken node can send in the name of others, and what becomes of it at the door and behind it.
+//! Tests that a compromised node cannot forge other nodes' data.
 
 use tidegate_model::{
     Command, Envelope, Key,
@@ -55,7 +55,7 @@ pub(crate) fn view_with_keys(known: &[u64]) -> View {
     view
 }
 
-pub fn key(node: u64) -> Arc<NodeKey> {
+pub(crate) fn key(node: u64) -> Arc<NodeKey> {
     Arc::new(NodeKey::from_seed(&[u8::try_from(node).unwrap(); 32]).unwrap())
 }
 
