@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use tidegate_policy::backwards::percent_decoded;
+use tidegate_policy::percent_decoded;
 
 /// Bytes of a form.
 pub const FORM_BYTES_MAX: usize = 2 << 20;

@@ -1,6 +1,6 @@
 //! Reads the answers of IAM's Query protocol.
 
-use tidegate_policy::{UnixMillis, backwards::percent_decoded};
+use tidegate_policy::{UnixMillis, percent_decoded};
 
 use crate::{node::Refusal, words};
 

@@ -41,7 +41,7 @@ impl Action {
     }
 
     /// Some action, where it does not matter which.
-    pub(crate) fn some() -> Self {
+    pub fn some() -> Self {
         Self::new("any:Thing", 3)
     }
 

@@ -21,7 +21,7 @@ pub struct ArnError {
 const PARTITION: &str = "aws";
 
 /// AWS, "Amazon Resource Names": the partitions, those of isolated regions too.
-pub(crate) const PARTITIONS: [&str; 8] =
+pub const PARTITIONS: [&str; 8] =
     ["aws", "aws-cn", "aws-eusc", "aws-iso", "aws-iso-b", "aws-iso-e", "aws-iso-f", "aws-us-gov"];
 
 /// The longest ARN that AWS accepts, in characters.
@@ -81,7 +81,7 @@ impl Arn {
     }
 
     /// The account that this stands for: `arn:aws:iam::<account>:root`, of no other service and in no other partition.
-    pub(crate) fn root_account(&self) -> Option<AccountId> {
+    pub fn root_account(&self) -> Option<AccountId> {
         let root = self.partition() == PARTITION && self.service() == "iam";
         if root && self.region().is_empty() && self.resource() == "root" {
             self.account_id()
@@ -111,6 +111,12 @@ impl fmt::Debug for Arn {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         fmt::Debug::fmt(&self.0, f)
     }
+}
+
+/// Splits `/team/red/ada` into the IAM path `/team/red/` and the name `ada`.
+pub fn path_and_name(text: &str) -> Option<(&str, &str)> {
+    let (path, name) = text.split_at(text.rfind('/')? + 1);
+    (path.starts_with('/') && !name.is_empty()).then_some((path, name))
 }
 
 #[cfg(test)]

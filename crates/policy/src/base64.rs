@@ -23,7 +23,7 @@ pub(crate) fn decode(text: &str) -> Option<Box<[u8]>> {
 }
 
 /// Returns whether `text` is valid base64, without allocating.
-pub(crate) fn is_valid(text: &str) -> bool {
+pub fn is_valid(text: &str) -> bool {
     let mut buffer = [0; CHUNK_BYTES];
     unpadded(text).chunks(CHUNK_DIGITS).all(|chunk| ENGINE.decode_slice(chunk, &mut buffer).is_ok())
 }

@@ -65,7 +65,7 @@ impl CompiledPolicy {
     }
 
     /// The policy parsed again from its text. Only explanations need the elements as they were written, so they are not kept.
-    pub(crate) fn document(&self) -> Option<PolicyDocument> {
+    pub fn document(&self) -> Option<PolicyDocument> {
         PolicyDocument::parse(&self.text, self.kind).ok()
     }
 
@@ -94,7 +94,8 @@ impl CompiledPolicy {
         self.statements.iter().any(CompiledStatement::asks_for_context)
     }
 
-    pub(crate) fn statements(&self) -> &[CompiledStatement] {
+    /// Returns the compiled statements in document order.
+    pub fn statements(&self) -> &[CompiledStatement] {
         &self.statements
     }
 

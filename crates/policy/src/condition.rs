@@ -16,9 +16,10 @@ use crate::{
 
 /// A compiled condition.
 #[derive(Clone, Debug)]
-pub(crate) struct Condition {
+pub struct Condition {
     operator: Operator,
-    pub(crate) key: Key,
+    /// The condition key.
+    pub key: Key,
     wanted: Wanted,
     /// The listed values under [`Rules::Strict`], if they differ.
     strict: Option<Box<Wanted>>,
@@ -112,7 +113,8 @@ impl Wanted {
 }
 
 impl Condition {
-    pub(crate) fn new(entry: &ConditionEntry, variables: bool) -> Self {
+    /// Compiles `entry`. `variables` enables policy variables in its values.
+    pub fn new(entry: &ConditionEntry, variables: bool) -> Self {
         let values = &entry.values;
         let variables = variables
             && (entry.operator.takes_variables()
@@ -143,7 +145,7 @@ impl Condition {
     }
 
     /// The listed values that may hold variables.
-    pub(crate) fn templates(&self) -> &[Template] {
+    pub fn templates(&self) -> &[Template] {
         match &self.wanted {
             Wanted::Equals(list)
             | Wanted::EqualsIgnoringCase(list)
@@ -154,7 +156,7 @@ impl Condition {
     }
 
     /// Whether the condition can be unknown: values of its type can be unreadable.
-    pub(crate) fn can_be_unknown(&self) -> bool {
+    pub fn can_be_unknown(&self) -> bool {
         !matches!(self.wanted, Wanted::Equals(_) | Wanted::EqualsIgnoringCase(_) | Wanted::Like(_))
     }
 
@@ -164,7 +166,7 @@ impl Condition {
     /// and satisfies a negated one, one with `IfExists` and `ForAllValues`. For the set operators an empty value is no value. Without a
     /// set operator nothing matches a key of several values, not even of one.
     #[inline]
-    pub(crate) fn holds(&self, request: &Request<'_>) -> Truth {
+    pub fn holds(&self, request: &Request<'_>) -> Truth {
         let truth = self.judge(request, Rules::Aws);
         if truth == Truth::False && self.depends_on_rules {
             // A deny also applies if the strict rules match.

@@ -182,10 +182,13 @@ fn find_allows<'a>(
 /// Which missing allows a resource policy of the same account makes up for (the table on AWS's page "Evaluating identity-based and
 /// resource-based policies with permissions boundaries", by whom it names).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Waived {
-    pub(crate) identity: bool,
-    pub(crate) boundary: bool,
-    pub(crate) session: bool,
+pub struct Waived {
+    /// Identity policies need not allow.
+    pub identity: bool,
+    /// The permissions boundary need not allow.
+    pub boundary: bool,
+    /// Session policies need not allow.
+    pub session: bool,
 }
 
 impl Waived {
@@ -204,7 +207,8 @@ impl Waived {
     const IDENTITY: Self = Self { identity: true, boundary: false, session: false };
     const EVERYTHING: Self = Self { identity: true, boundary: true, session: true };
 
-    pub(crate) fn by(named: Named, kind: PrincipalKind) -> Self {
+    /// Returns the policy types waived when a resource policy names the principal this way.
+    pub fn by(named: Named, kind: PrincipalKind) -> Self {
         match (named, kind) {
             (Named::Account, _) => Self::NOTHING,
             (Named::Anyone, _) if bug(Bug::StarWaivesOnlyIdentity) => Self::IDENTITY,

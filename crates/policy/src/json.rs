@@ -9,7 +9,7 @@ use crate::document::Span;
 
 /// A document: its values in the order in which they begin, so that all of it is one piece of memory.
 #[derive(Debug)]
-pub(crate) struct Document<'a> {
+pub struct Document<'a> {
     nodes: Vec<Node<'a>>,
 }
 
@@ -29,7 +29,8 @@ struct Node<'a> {
 
 /// What a value is. Items and members stand behind it.
 #[derive(Debug)]
-pub(crate) enum Json<'a> {
+#[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
+pub enum Json<'a> {
     Null,
     Bool(bool),
     Number(&'a str),
@@ -54,37 +55,39 @@ impl Json<'_> {
 
 /// A value where it stands, with what is below it.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Located<'d, 'a> {
+pub struct Located<'d, 'a> {
     node: &'d Node<'a>,
     below: &'d [Node<'a>],
 }
 
 impl<'d, 'a> Located<'d, 'a> {
-    pub(crate) fn value(self) -> &'d Json<'a> {
+    /// Returns the value.
+    pub fn value(self) -> &'d Json<'a> {
         &self.node.value
     }
 
-    pub(crate) fn span(self) -> Span {
+    /// Returns the byte range of the value.
+    pub fn span(self) -> Span {
         Span { start: self.node.start as usize, end: self.node.end as usize }
     }
 
     /// Its key, where it is a member of an object.
-    pub(crate) fn key(self) -> &'d str {
+    pub fn key(self) -> &'d str {
         &self.node.key
     }
 
     /// Where its key stands, its quotes among it.
-    pub(crate) fn key_span(self) -> Span {
+    pub fn key_span(self) -> Span {
         Span { start: self.node.key_start as usize, end: self.node.key_end as usize }
     }
 
     /// Its items or members.
-    pub(crate) fn children(self) -> Children<'d, 'a> {
+    pub fn children(self) -> Children<'d, 'a> {
         Children { nodes: self.below }
     }
 
     /// The items of an array, or the value itself.
-    pub(crate) fn one_or_many(self) -> impl Iterator<Item = Self> + Clone + use<'d, 'a> {
+    pub fn one_or_many(self) -> impl Iterator<Item = Self> + Clone + use<'d, 'a> {
         let items = match self.value() {
             Json::Array => (None, Some(self.children())),
             _ => (Some(self), None),
@@ -95,7 +98,7 @@ impl<'d, 'a> Located<'d, 'a> {
 
 /// Items or members, one behind the other.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Children<'d, 'a> {
+pub struct Children<'d, 'a> {
     nodes: &'d [Node<'a>],
 }
 
@@ -112,14 +115,14 @@ impl<'d, 'a> Iterator for Children<'d, 'a> {
 
 impl<'a> Document<'a> {
     /// The value that all others stand below. A document that was read has one.
-    pub(crate) fn root(&self) -> Option<Located<'_, 'a>> {
+    pub fn root(&self) -> Option<Located<'_, 'a>> {
         Children { nodes: &self.nodes }.next()
     }
 }
 
 /// What is wrong, and at which byte.
 #[derive(Clone, Debug)]
-pub(crate) struct JsonError {
+pub struct JsonError {
     /// Whether it is a key that stands twice; else the text is no JSON that is read.
     pub(crate) duplicate_key: bool,
     pub(crate) offset: usize,
@@ -140,7 +143,7 @@ struct Reader<'a> {
 }
 
 /// Reads one JSON value that fills `text`, of less than 4 GiB.
-pub(crate) fn read(text: &str) -> Result<Document<'_>, JsonError> {
+pub fn read(text: &str) -> Result<Document<'_>, JsonError> {
     let nodes = Vec::with_capacity(text.len() / BYTES_EACH);
     let mut reader = Reader { text, at: 0, nodes };
     reader.skip_space();

@@ -12,7 +12,8 @@ use crate::{
 /// Keys that follow from the principal, its session or the resource are never looked up in the request's context: whoever fills the
 /// context can't speak for somebody else. (Of the resource the context may speak where the request brings no facts of it.)
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Key {
+#[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
+pub enum Key {
     PrincipalArn,
     PrincipalAccount,
     PrincipalOrgId,
@@ -57,13 +58,15 @@ const CHAIN: &str = "aws:calledvia";
 
 /// The values of one key in one request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Values<'a> {
+#[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
+pub enum Values<'a> {
     One(&'a str),
     Many(&'a [String]),
 }
 
 impl<'a> Values<'a> {
-    pub(crate) fn iter(self) -> impl Iterator<Item = &'a str> {
+    /// Iterates over the values.
+    pub fn iter(self) -> impl Iterator<Item = &'a str> {
         let (one, many) = match self {
             Self::One(text) => (Some(text), [].as_slice()),
             Self::Many(texts) => (None, texts),
@@ -82,7 +85,8 @@ impl<'a> From<&'a Value> for Values<'a> {
 }
 
 impl Key {
-    pub(crate) fn new(name: &str) -> Self {
+    /// Parses a condition key name, ignoring case.
+    pub fn new(name: &str) -> Self {
         let name = name.to_ascii_lowercase();
         match name.as_str() {
             "aws:principalarn" => Self::PrincipalArn,
@@ -118,7 +122,7 @@ impl Key {
     }
 
     /// Whether the key has several values by its nature, so that no variable can stand for it.
-    pub(crate) fn is_multivalued(&self) -> bool {
+    pub fn is_multivalued(&self) -> bool {
         match self {
             Self::PrincipalOrgPaths | Self::PrincipalServiceNames | Self::ResourceOrgPaths(_) => {
                 true
@@ -129,7 +133,7 @@ impl Key {
     }
 
     /// The values of this key in a request; `None` when it has none.
-    pub(crate) fn values<'a>(&self, request: &'a Request<'a>) -> Option<Values<'a>> {
+    pub fn values<'a>(&self, request: &'a Request<'a>) -> Option<Values<'a>> {
         if request.context.speaks_first() {
             return self.simulated(request);
         }
@@ -235,7 +239,7 @@ impl Key {
     }
 
     /// The value of a single-valued key: what a policy variable stands for.
-    pub(crate) fn single<'a>(&self, request: &'a Request<'a>) -> Option<&'a str> {
+    pub fn single<'a>(&self, request: &'a Request<'a>) -> Option<&'a str> {
         match self.values(request)? {
             Values::One(text) => Some(text),
             Values::Many(_) => None,

@@ -10,12 +10,9 @@
 //! | compose | [`ComposedPolicies::new`] | one index over all policies of a caller, for those who come again |
 //! | decide | [`authorize`], [`ComposedPolicies::authorize`], [`ComposedPolicies::effect`] | only the statements that speak of action and resource; no allocation |
 //! | explain | [`explain`] | every statement that speaks of the action; nothing when it is not asked for |
-//! | advise | [`lint`], [`lint_text`], [`mend`] | some passes over the document, and once the [`catalogue`]; AWS's codes and levels |
-//! | ask backwards | [`backwards::outlook`] | when requests by a caller are allowed; conditions stay symbolic |
 //! | simulate | [`simulate::custom`], [`simulate::principal`] | a decision and a reading of each statement, per action and resource |
-//! | ask of an account | [`backwards::who_can`], [`backwards::what_can`], [`backwards::external_access`] | an outlook for each member or grant |
-//! | compare | [`backwards::compare`] | a search over what the patterns and conditions of both versions tell apart |
-//! | test | [`cases::run`] | a file of cases against the engine: what policies must allow and deny |
+//!
+//! Linting, reachability analysis and policy test files are in `tidegate-policy-analysis`.
 //!
 //! # Invariants
 //!
@@ -28,9 +25,7 @@
 //! - across accounts the resource must allow, and so must the identity;
 //! - `NotPrincipal` spares only whom `Principal` names;
 //! - an unknown key never grants, a context never speaks for the principal, a value that can't be read never allows;
-//! - printing and parsing change nothing;
-//! - what is said backwards is so forwards, and a comparison that claims to be complete finds what a request finds (`backwards.rs` and
-//!   `questions.rs` beside it).
+//! - printing and parsing change nothing.
 //!
 //! And every way to decide agrees, in the effect and in the type of policy that denies, with a second, naive evaluator that shares no
 //! code with this one (`tests/evaluation/oracle.rs`). That this would notice is proven by bugs made on purpose (`deliberate.rs`).
@@ -95,8 +90,10 @@ pub mod aws;
 mod document;
 mod error;
 mod json;
+mod lint_code;
 mod operator;
 mod parse;
+mod percent;
 mod principal_names;
 mod print;
 
@@ -117,19 +114,18 @@ mod template;
 mod truth;
 mod wildcard;
 
-// Deciding, explaining, advising, simulating, testing, asking backwards.
+// Evaluation, explanation and simulation.
 pub mod aws_managed;
-pub mod backwards;
-pub mod cases;
 pub mod catalogue;
 mod composed;
 mod decide;
 mod deliberate;
 pub mod explain;
 mod grants;
-mod lint;
+pub mod internals;
 mod policy_set;
 pub mod simulate;
+mod typo;
 mod voices;
 
 pub use account::{AccountId, AccountIdError};
@@ -146,9 +142,10 @@ pub use document::{
 pub use error::PolicyError;
 pub use explain::{Explanation, explain};
 pub use grants::grants_service;
-pub use lint::{Amendment, Finding, Fix, LintCode, LintLevel, Mended, lint, lint_text, mend};
+pub use lint_code::{LintCode, LintLevel};
 pub use operator::Operator;
 pub use organization::Organization;
+pub use percent::percent_decoded;
 pub use policy_set::PolicySet;
 pub use principal::{Principal, PrincipalKind};
 pub use principal_names::rename_principals;

@@ -42,7 +42,8 @@ pub(crate) fn decimal(text: &str) -> Option<Network> {
 
 /// A CIDR block of IPv4 or IPv6; a bare address is a block of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Network {
+#[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
+pub enum Network {
     V4 { base: u32, mask: u32 },
     V6 { base: u128, mask: u128 },
 }
@@ -56,7 +57,7 @@ impl fmt::Display for Network {
 
 impl Network {
     /// Reads `203.0.113.0/24`, `2001:db8::/32` or an address. Bits behind the prefix are ignored, as AWS does.
-    pub(crate) fn parse(text: &str) -> Option<Self> {
+    pub fn parse(text: &str) -> Option<Self> {
         let (address, prefix) = match text.split_once('/') {
             Some((address, prefix)) => (address, Some(prefix.parse::<u32>().ok()?)),
             None => (text, None),
@@ -81,7 +82,7 @@ impl Network {
     }
 
     /// The first address of the block.
-    pub(crate) fn base(self) -> IpAddr {
+    pub fn base(self) -> IpAddr {
         match self {
             Self::V4 { base, .. } => IpAddr::V4(base.into()),
             Self::V6 { base, .. } => IpAddr::V6(base.into()),
@@ -106,7 +107,7 @@ impl Network {
 
     /// Whether an address lies in the block. An IPv4 block holds no IPv6 address, nor the other way round; but an address such as
     /// `::ffff:203.0.113.7`, as a socket of both families reports it, is the IPv4 address.
-    pub(crate) fn contains(self, address: IpAddr) -> bool {
+    pub fn contains(self, address: IpAddr) -> bool {
         match (self, address.to_canonical()) {
             (Self::V4 { base, mask }, IpAddr::V4(address)) => address.to_bits() & mask == base,
             (Self::V6 { base, mask }, IpAddr::V6(address)) => address.to_bits() & mask == base,

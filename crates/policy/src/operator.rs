@@ -4,7 +4,8 @@ use core::{cmp::Ordering, fmt};
 
 /// What an operator compares, and how.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Comparison {
+#[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
+pub enum Comparison {
     StringEquals,
     StringEqualsIgnoreCase,
     StringLike,
@@ -19,7 +20,8 @@ pub(crate) enum Comparison {
 
 /// How two numbers or dates must stand to each other, the request's on the left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Order {
+#[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
+pub enum Order {
     Equals,
     LessThan,
     LessThanEquals,
@@ -42,7 +44,7 @@ impl Order {
 
 /// How several values of a request are joined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(crate) enum Qualifier {
+pub enum Qualifier {
     /// No prefix: for keys of a single value.
     None,
     /// `ForAllValues:`: every value must match; holds without any value.
@@ -65,10 +67,14 @@ impl Qualifier {
 /// A condition operator with its prefix and suffix, such as `ForAnyValue:StringLikeIfExists`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Operator {
-    pub(crate) qualifier: Qualifier,
-    pub(crate) comparison: Comparison,
-    pub(crate) negated: bool,
-    pub(crate) if_exists: bool,
+    /// The set qualifier.
+    pub qualifier: Qualifier,
+    /// The comparison, without negation.
+    pub comparison: Comparison,
+    /// Whether the comparison is negated, as in `StringNotEquals`.
+    pub negated: bool,
+    /// Whether the operator has the `IfExists` suffix.
+    pub if_exists: bool,
     /// The name that was written, since `ArnEquals` and `ArnLike` are one comparison with two names.
     name: &'static str,
 }
@@ -162,7 +168,7 @@ impl Operator {
 
     /// Whether values of this operator may hold policy variables: those on strings and ARNs. (AWS's page on operators adds `Bool`,
     /// its page on variables does not; the latter is followed.)
-    pub(crate) fn takes_variables(self) -> bool {
+    pub fn takes_variables(self) -> bool {
         matches!(
             self.comparison,
             C::StringEquals | C::StringEqualsIgnoreCase | C::StringLike | C::ArnLike

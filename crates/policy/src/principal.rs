@@ -38,12 +38,12 @@ impl PrincipalKind {
     }
 
     /// Whether nothing is attached to it: it belongs to no account, and only resources can let it in.
-    pub(crate) fn is_homeless(self) -> bool {
+    pub fn is_homeless(self) -> bool {
         matches!(self, Self::Service | Self::Federated | Self::Anonymous)
     }
 
     /// Whether it is a session with an ARN of its own, besides that of the user or role behind it.
-    pub(crate) fn is_session(self) -> bool {
+    pub fn is_session(self) -> bool {
         matches!(self, Self::AssumedRole | Self::FederatedUser)
     }
 }

@@ -8,7 +8,7 @@ use crate::{
 
 /// How a statement names the caller, from the least to the most direct. What a resource policy overrides depends on it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Named {
+pub enum Named {
     /// Through its account: the account's own policies decide.
     Account,
     /// The IAM user or the role itself.

@@ -72,7 +72,7 @@ impl<'a> Request<'a> {
     }
 
     /// Whether the resource belongs to another account than the caller.
-    pub(crate) fn crosses_accounts(&self) -> bool {
+    pub fn crosses_accounts(&self) -> bool {
         self.resource_account.is_some_and(|owner| self.principal.account != Some(owner))
     }
 

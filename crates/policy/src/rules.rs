@@ -5,7 +5,7 @@
 /// A statement that allows follows [`Rules::Aws`]. One that denies applies where these or [`Rules::Strict`] say so: no measurement of a
 /// simulator alone takes a deny away.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Rules {
+pub enum Rules {
     /// As AWS was measured to compare.
     Aws,
     /// The literal reading: `?` is one character, the first brace ends a variable, and a short ARN

@@ -19,27 +19,32 @@ use crate::{
 
 /// A compiled statement.
 #[derive(Clone, Debug)]
-pub(crate) struct CompiledStatement {
+pub struct CompiledStatement {
     pub(crate) sid: Option<Box<str>>,
-    pub(crate) effect: StatementEffect,
+    /// `Allow` or `Deny`.
+    pub effect: StatementEffect,
     pub(crate) span: Span,
     /// Line and column of where it starts, once somebody has asked.
     pub(crate) start: OnceLock<(usize, usize)>,
     /// `None` where the policy's kind names nobody: whoever it is attached to.
     principals: Option<Box<PrincipalElement>>,
-    pub(crate) actions: Element<Box<str>>,
+    /// The `Action` or `NotAction` patterns.
+    pub actions: Element<Box<str>>,
     /// `None` where the policy's kind names no resource: whatever it is attached to.
-    pub(crate) resources: Option<Element<Template>>,
+    pub resources: Option<Element<Template>>,
     /// The same patterns under [`Rules::Strict`], if they differ.
     pub(crate) strict_resources: Option<Box<[Template]>>,
-    pub(crate) conditions: Box<[Condition]>,
+    /// The conditions, all of which must be true.
+    pub conditions: Box<[Condition]>,
 }
 
 /// A list that is either what is meant (`Action`) or what is not (`NotAction`).
 #[derive(Clone, Debug)]
-pub(crate) struct Element<P> {
-    pub(crate) negated: bool,
-    pub(crate) patterns: Box<[P]>,
+pub struct Element<P> {
+    /// Whether this is the `Not` form of the element.
+    pub negated: bool,
+    /// The listed patterns.
+    pub patterns: Box<[P]>,
 }
 
 impl CompiledStatement {
@@ -101,12 +106,12 @@ impl CompiledStatement {
     }
 
     /// Whether it says whom it speaks of.
-    pub(crate) fn names_principals(&self) -> bool {
+    pub fn names_principals(&self) -> bool {
         self.principals.is_some()
     }
 
     /// How the statement names the caller, who may have a permissions boundary; `None` when it does not.
-    pub(crate) fn names(&self, principal: &Principal, bounded: bool) -> Option<Named> {
+    pub fn names(&self, principal: &Principal, bounded: bool) -> Option<Named> {
         match &self.principals {
             None => Some(Named::Identity),
             Some(element) => element.names(principal, self.effect, bounded),
@@ -114,14 +119,14 @@ impl CompiledStatement {
     }
 
     /// Whether it speaks of the request's action.
-    pub(crate) fn covers_action(&self, request: &Request<'_>) -> bool {
+    pub fn covers_action(&self, request: &Request<'_>) -> bool {
         let (list, action) = (&self.actions, request.action.lower());
         list.patterns.iter().any(|pattern| wildcard_matches(pattern, action)) != list.negated
     }
 
     /// Whether it speaks of the request's resource. A variable without a value matches nothing. In `NotResource` nobody knows then
     /// what is excluded: such a statement denies everything else and allows nothing.
-    pub(crate) fn covers_resource(&self, request: &Request<'_>) -> bool {
+    pub fn covers_resource(&self, request: &Request<'_>) -> bool {
         self.by_rules(request, |statement, rules| statement.covers_by(rules, request))
     }
 

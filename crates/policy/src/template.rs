@@ -15,15 +15,17 @@ use crate::{
 
 /// A text of a policy, with its variables found once, when the policy is compiled.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Template {
+pub enum Template {
     /// No variable in it.
     Plain(Box<str>),
     /// Variables and the text between them. They are rare: twice boxed they leave the size of a template at that of a text.
     Parts(Box<Box<[Part]>>),
 }
 
+/// One segment of a template that contains variables.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Part {
+#[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
+pub enum Part {
     /// Text whose `*` and `?` are wildcards where the element knows wildcards.
     Pattern(Box<str>),
     /// An escape, `${*}`, `${?}` or `${$}`: the character itself.
@@ -34,14 +36,14 @@ pub(crate) enum Part {
 
 impl Template {
     /// Reads a text. Without `variables` (language version 2008-10-17) `${...}` is literal.
-    pub(crate) fn new(text: &str, variables: bool) -> Self {
+    pub fn new(text: &str, variables: bool) -> Self {
         Self::read(text, variables, |behind| {
             Variable::read(behind).or_else(|| Variable::read_strict(behind))
         })
     }
 
     /// Parses a text under [`Rules::Strict`]. Returns `None` if that makes no difference.
-    pub(crate) fn strict(text: &str, variables: bool) -> Option<Self> {
+    pub fn strict(text: &str, variables: bool) -> Option<Self> {
         if !variables || !text.contains("${") {
             return None;
         }
@@ -109,7 +111,7 @@ impl Template {
     }
 
     /// Whether `text` matches, with wildcards. A variable without a value matches nothing.
-    pub(crate) fn like(&self, text: &str, request: &Request<'_>, rules: Rules) -> bool {
+    pub fn like(&self, text: &str, request: &Request<'_>, rules: Rules) -> bool {
         match self {
             Self::Plain(pattern) => {
                 wildcard::bytes_match(pattern.as_bytes(), text.as_bytes(), rules)
@@ -158,7 +160,7 @@ impl Template {
     }
 
     /// Whether every variable in it has a value.
-    pub(crate) fn resolves(&self, request: &Request<'_>) -> bool {
+    pub fn resolves(&self, request: &Request<'_>) -> bool {
         match self {
             Self::Plain(_) => true,
             Self::Parts(parts) => resolve(parts, request).is_some(),
@@ -197,7 +199,7 @@ impl Template {
     }
 
     /// True where it has fewer parts than an ARN.
-    pub(crate) fn is_short_arn(&self) -> bool {
+    pub fn is_short_arn(&self) -> bool {
         let colons = match self {
             Self::Plain(text) => text.matches(':').count(),
             Self::Parts(parts) => {
@@ -360,7 +362,7 @@ pub(crate) fn needed_variables(text: &str) -> impl Iterator<Item = &str> {
 }
 
 /// The text with `*` in the place of each variable: variables hold colons of their own.
-pub(crate) fn without_variables(text: &str) -> String {
+pub fn without_variables(text: &str) -> String {
     let mut plain = String::with_capacity(text.len());
     let mut rest = text;
     while let Some((before, behind)) = rest.split_once("${") {

@@ -6,7 +6,8 @@
 /// applies only if its conditions are known to hold, one that denies unless one of them is known to fail: so an error never allows
 /// (AWS, "Policy evaluation logic": "if the code finds an error at any point, it generates an exception and closes").
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Truth {
+#[allow(missing_docs, reason = "the variant and field names are self-explanatory")]
+pub enum Truth {
     False,
     Unknown,
     True,

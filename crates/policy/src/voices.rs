@@ -93,7 +93,7 @@ impl<'a> Said<'a> {
 }
 
 /// More levels of an organization than this deny, whatever they say: AWS has seven (a root, five organizational units, an account).
-pub(crate) const LEVELS_MAX: usize = 64;
+pub const LEVELS_MAX: usize = 64;
 
 /// What the levels of an organization say together: a deny of any, or an allow of every one.
 #[derive(Clone, Copy, Debug, Default)]
@@ -217,14 +217,19 @@ impl<'a> Voices<'a> {
 
     /// Whether nothing is allowed without the word of the resource's policy.
     pub(crate) fn resource_decides(&self, request: &Request<'_>) -> bool {
-        let trust = self.resource_type == PolicyType::Trust && !bug(Bug::TrustPolicyMayBeSilent);
-        let must_allow = request.resource_facts.is_some_and(|facts| facts.policy_must_allow);
-        trust || must_allow || request.crosses_accounts() || request.principal.kind.is_homeless()
+        resource_must_allow(self.resource_type, request)
     }
 }
 
+/// Returns whether the request is denied unless the resource policy allows it.
+pub fn resource_must_allow(resource_type: PolicyType, request: &Request<'_>) -> bool {
+    let trust = resource_type == PolicyType::Trust && !bug(Bug::TrustPolicyMayBeSilent);
+    let must_allow = request.resource_facts.is_some_and(|facts| facts.policy_must_allow);
+    trust || must_allow || request.crosses_accounts() || request.principal.kind.is_homeless()
+}
+
 /// What a resource's policy is called in the access-denied sentence.
-fn resource_type(resource: Option<&Arc<CompiledPolicy>>) -> PolicyType {
+pub fn resource_type(resource: Option<&Arc<CompiledPolicy>>) -> PolicyType {
     match resource.map(|policy| policy.source()) {
         Some(PolicySource::Trust(_)) => PolicyType::Trust,
         _ => PolicyType::Resource,
@@ -233,7 +238,7 @@ fn resource_type(resource: Option<&Arc<CompiledPolicy>>) -> PolicyType {
 
 /// Whether service control policies bind the caller: the principals of an account, its root user too, but no role that is linked to a
 /// service.
-pub(crate) fn bound_by_service_control(request: &Request<'_>) -> bool {
+pub fn bound_by_service_control(request: &Request<'_>) -> bool {
     let principal = request.principal;
     if bug(Bug::RootEscapesServiceControl) && principal.kind == PrincipalKind::Root {
         return false;
@@ -244,7 +249,7 @@ pub(crate) fn bound_by_service_control(request: &Request<'_>) -> bool {
 
 /// Whether resource control policies bind the caller: everybody, services and anonymous callers too, but no role that is linked to a
 /// service.
-pub(crate) fn bound_by_resource_control(request: &Request<'_>) -> bool {
+pub fn bound_by_resource_control(request: &Request<'_>) -> bool {
     let principal = request.principal;
     if bug(Bug::ServicesEscapeResourceControl) && principal.kind == PrincipalKind::Service {
         return false;

@@ -103,7 +103,7 @@ fn behind_first<'t>(text: &'t [u8], piece: &[u8]) -> Option<&'t [u8]> {
 
 /// Whether every text that matches `other` matches `pattern`, as far as the stars of `other` can be told apart from characters: only a
 /// star takes a star. What is said to be covered is.
-pub(crate) fn wildcard_covers(pattern: &str, other: &str) -> bool {
+pub fn wildcard_covers(pattern: &str, other: &str) -> bool {
     let (pattern, other): (Vec<char>, Vec<char>) =
         (pattern.chars().collect(), other.chars().collect());
     let (mut at, mut read) = (0, 0);

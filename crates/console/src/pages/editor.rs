@@ -9,7 +9,8 @@ mod usage;
 use askama::Template;
 use sha2::{Digest as _, Sha256};
 use tidegate_model::{DOCUMENT_BYTES_MAX, ROLE_INLINE_MAX};
-use tidegate_policy::{Finding, LintLevel, PolicyKind, lint_text};
+use tidegate_policy::{LintLevel, PolicyKind};
+use tidegate_policy_analysis::{Finding, lint_text};
 
 use self::{impact::Impact, target::Target};
 use crate::{

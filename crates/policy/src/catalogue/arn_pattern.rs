@@ -44,7 +44,7 @@ const OF_AWS: [&str; 2] = [":ssm:", ":resource-explorer-2:"];
 
 /// A pattern of ARNs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ArnPattern {
+pub struct ArnPattern {
     places: Box<[Place]>,
     /// The service, where it is written without wildcards: most pairs of patterns differ in it,
     service: Option<Box<str>>,
@@ -64,7 +64,7 @@ impl ArnPattern {
 
     /// Reads a resource of a policy: wildcards and policy variables stand for any text, but for the first five parts, where they stay
     /// within theirs. (The engine lets them cross, as AWS does; an ARN that is only reached so is not what was meant.)
-    pub(crate) fn of_policy(arn: &str) -> Self {
+    pub fn of_policy(arn: &str) -> Self {
         // What a variable stands for is not known here; its name holds colons that are none of the ARN's.
         let mut text = String::with_capacity(arn.len());
         let mut rest = arn;
@@ -107,7 +107,7 @@ impl ArnPattern {
     }
 
     /// Whether some ARN matches both. Time is the product of their lengths.
-    pub(crate) fn overlaps(&self, other: &Self) -> bool {
+    pub fn overlaps(&self, other: &Self) -> bool {
         if let (Some(one), Some(two)) = (&self.service, &other.service)
             && one != two
         {

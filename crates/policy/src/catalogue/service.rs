@@ -106,7 +106,8 @@ impl ResourceType {
         ArnPattern::of_policy(arn).overlaps(&self.pattern)
     }
 
-    pub(crate) fn pattern(&self) -> &ArnPattern {
+    /// Returns the ARN format of this resource type as a pattern.
+    pub fn pattern(&self) -> &ArnPattern {
         &self.pattern
     }
 

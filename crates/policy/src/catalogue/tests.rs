@@ -67,8 +67,11 @@ fn sources(folder: &Path, found: &mut Vec<String>) {
 #[test]
 fn the_actions_that_nodes_check_are_listed() {
     let mut texts = Vec::new();
-    for folder in ["../model/src", "../node/src", "../service/src"] {
-        sources(&Path::new(env!("CARGO_MANIFEST_DIR")).join(folder), &mut texts);
+    for folder in ["model", "service", "cluster", "audit-log", "controllers", "api", "frontend"] {
+        sources(
+            &Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("../{folder}/src")),
+            &mut texts,
+        );
     }
     let checked: BTreeSet<&str> = texts
         .iter()

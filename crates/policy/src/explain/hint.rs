@@ -2,9 +2,9 @@
 
 use crate::{
     Operator, Request, catalogue,
-    lint::is_slip,
     rules::Rules,
     template::Template,
+    typo::is_typo,
     wildcard::{literal_head, wildcard_matches},
 };
 
@@ -84,7 +84,7 @@ impl Hint {
     pub(crate) fn of_action(listed: &[String], actual: &str) -> Option<Self> {
         let lower = actual.to_ascii_lowercase();
         let slips = |wanted: &&String| {
-            is_slip(wanted.to_ascii_lowercase().as_bytes(), lower.as_bytes())
+            is_typo(wanted.to_ascii_lowercase().as_bytes(), lower.as_bytes())
                 && !wanted.contains(['*', '?'])
                 && catalogue::action(wanted).is_none()
         };

@@ -57,7 +57,7 @@ pub(super) fn principals(
 }
 
 /// Whether a text can name a principal of this kind. Wildcards inside a name can't: only the whole `*`.
-pub(crate) fn names_a_principal(kind: &str, text: &str) -> bool {
+pub fn names_a_principal(kind: &str, text: &str) -> bool {
     if text.is_empty() || text.contains(['*', '?']) || text.contains(char::is_whitespace) {
         return text == "*" && matches!(kind, "AWS" | "Service");
     }

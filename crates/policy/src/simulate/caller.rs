@@ -1,7 +1,7 @@
 //! Who calls in a simulation.
 
 use super::{SimulationError, SimulationRequest};
-use crate::{Arn, Principal, PrincipalKind, cases::path_and_name};
+use crate::{Arn, Principal, PrincipalKind, arn::path_and_name};
 
 /// The caller that the request names, else the principal whose policies are simulated, else nobody in particular.
 pub(super) fn of(

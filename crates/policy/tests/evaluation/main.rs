@@ -7,17 +7,13 @@
     reason = "a test that meets what it did not expect must fail, and says where"
 )]
 
-mod backwards;
 mod case;
 mod compare;
-mod corpus;
 mod differential;
 mod explained;
 mod generate;
 mod language;
-mod mended;
 mod oracle;
-mod questions;
 mod simulated;
 mod theorems;
 mod words;

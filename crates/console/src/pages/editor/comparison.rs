@@ -7,9 +7,10 @@ use serde_json::json;
 use tidegate_model::Resolved;
 use tidegate_policy::{
     ActionBlock, CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource,
-    PrincipalKind, Request, Statement, authorize,
-    backwards::{Comparison, Difference, Limit, Open, Scope, compare_while},
-    catalogue, wildcard_matches,
+    PrincipalKind, Request, Statement, authorize, catalogue, wildcard_matches,
+};
+use tidegate_policy_analysis::reachability::{
+    Comparison, Difference, Limit, Open, Scope, compare_while,
 };
 
 use crate::{node::Refusal, visit::Visit};

@@ -6,9 +6,9 @@ use std::{
 };
 
 use tidegate_model::{AccountState, EntityKind, Resolved};
-use tidegate_policy::{
-    CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource,
-    backwards::{Change, Comparison, Difference, Scope, Verdict, alone, compare_while},
+use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource};
+use tidegate_policy_analysis::reachability::{
+    Change, Comparison, Difference, Scope, Verdict, alone, compare_while,
 };
 
 use super::{comparison, target::Target, usage::Usage};

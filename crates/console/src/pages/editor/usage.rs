@@ -5,10 +5,8 @@ use std::{
     sync::Arc,
 };
 
-use tidegate_policy::{
-    Action, PolicySet, Request, UnixMillis, authorize,
-    backwards::{Difference, Verdict},
-};
+use tidegate_policy::{Action, PolicySet, Request, UnixMillis, authorize};
+use tidegate_policy_analysis::reachability::{Difference, Verdict};
 use tidegate_proto::audit::v1::LookupEventsRequest;
 
 use super::comparison::service;

@@ -8,10 +8,10 @@ use std::{
 
 use tidegate_policy::{
     AccountId, CompiledPolicy, Organization, PolicyDocument, PolicyKind, PolicySource,
-    backwards::{
-        Account, AccountDetails, BoundaryDetail, Document, GroupDetail, InlinePolicy, Levels,
-        ManagedPolicyDetail, RoleDetail, UserDetail, VersionDetail,
-    },
+};
+use tidegate_policy_analysis::reachability::{
+    Account, AccountDetails, BoundaryDetail, Document, GroupDetail, InlinePolicy, Levels,
+    ManagedPolicyDetail, RoleDetail, UserDetail, VersionDetail,
 };
 
 use super::{

@@ -3,7 +3,8 @@
 use std::{fmt::Write as _, path::PathBuf, process::ExitCode};
 
 use serde_json::json;
-use tidegate_policy::{PolicyError, cases};
+use tidegate_policy::PolicyError;
+use tidegate_policy_analysis::cases;
 
 use super::{
     super::{

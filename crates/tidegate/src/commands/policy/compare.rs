@@ -7,10 +7,12 @@ use std::{
 };
 
 use serde_json::{Value as Json, json};
-use tidegate_policy::{
-    AccountId, CompiledPolicy, PolicyKind, PolicySet, PolicySource, Value,
-    backwards::{Change, Comparison, Difference, Scope, Witness, alone, compare, compare_accounts},
+use tidegate_policy::{AccountId, CompiledPolicy, PolicyKind, PolicySet, PolicySource, Value};
+use tidegate_policy_analysis::{
     cases::PrincipalSpec,
+    reachability::{
+        Change, Comparison, Difference, Scope, Witness, alone, compare, compare_accounts,
+    },
 };
 
 use super::{

@@ -6,9 +6,9 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tidegate_policy::{
-    AccountId, PolicyKind, PolicySource,
-    backwards::{Account, CallerKind, External, ExternalAccess, Zone, external_access},
+use tidegate_policy::{AccountId, PolicyKind, PolicySource};
+use tidegate_policy_analysis::reachability::{
+    Account, CallerKind, External, ExternalAccess, Zone, external_access,
 };
 
 use super::{

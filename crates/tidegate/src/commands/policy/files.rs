@@ -6,7 +6,8 @@ use std::{
 };
 
 use serde_json::Value;
-use tidegate_policy::{PolicyDocument, PolicyError, PolicyKind, cases};
+use tidegate_policy::{PolicyDocument, PolicyError, PolicyKind};
+use tidegate_policy_analysis::cases;
 
 /// Deepest folder that is looked into; a link that leads back ends there.
 const DEPTH_MAX: usize = 32;

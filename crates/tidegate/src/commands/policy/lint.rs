@@ -10,7 +10,8 @@ use std::{
     process::ExitCode,
 };
 
-use tidegate_policy::{Amendment, Finding, LintLevel, PolicyKind, cases, lint_text, mend};
+use tidegate_policy::{LintLevel, PolicyKind};
+use tidegate_policy_analysis::{Amendment, Finding, cases, lint_text, mend};
 
 use super::{
     super::{

@@ -1,6 +1,6 @@
 //! The words in which a command line says who asks, and which policies have a say.
 
-use tidegate_policy::cases::{PrincipalSpec, Question};
+use tidegate_policy_analysis::cases::{PrincipalSpec, Question};
 
 use super::super::{Failure, report::Usage};
 

@@ -7,12 +7,13 @@ use std::{
 
 use serde_json::json;
 use tidegate_policy::{
-    Action, Value, cases, catalogue,
+    Action, Value, catalogue,
     simulate::{
         self, BoundaryDetail, ContextEntry, EvalDecision, EvaluationResult, MatchedStatement,
         SimulationAnswer, SimulationRequest, SimulationSource,
     },
 };
+use tidegate_policy_analysis::cases;
 
 use super::{
     super::{

@@ -6,7 +6,7 @@ use std::{
     process::ExitCode,
 };
 
-use tidegate_policy::cases::{self, Report};
+use tidegate_policy_analysis::cases::{self, Report};
 
 use super::{
     super::{

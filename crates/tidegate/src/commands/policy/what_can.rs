@@ -3,7 +3,7 @@
 use std::{fmt::Write as _, process::ExitCode};
 
 use serde_json::{Map, Value, json};
-use tidegate_policy::backwards::{
+use tidegate_policy_analysis::reachability::{
     Formula, Grant, LevelAccess, ServiceAccess, Verdict, WhatCan, what_can,
 };
 

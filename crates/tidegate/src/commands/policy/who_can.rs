@@ -6,10 +6,8 @@ use std::{
 };
 
 use serde_json::{Value, json};
-use tidegate_policy::{
-    AccountId, PolicyKind, PolicySource,
-    backwards::{Can, Target, Verdict, who_can},
-};
+use tidegate_policy::{AccountId, PolicyKind, PolicySource};
+use tidegate_policy_analysis::reachability::{Can, Target, Verdict, who_can};
 
 use super::{
     super::{

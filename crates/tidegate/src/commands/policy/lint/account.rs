@@ -2,7 +2,7 @@
 
 use serde::Deserialize;
 use serde_json::Value;
-use tidegate_policy::{PolicyKind, backwards::percent_decoded};
+use tidegate_policy::{PolicyKind, percent_decoded};
 
 /// A policy of an account.
 #[derive(Debug)]

@@ -1,8 +1,9 @@
 //! What the linter found, for people, for programs and for runners of continuous integration.
 
 use serde_json::{Value, json};
-use tidegate_policy::{
-    Amendment, Finding, LintLevel,
+use tidegate_policy::LintLevel;
+use tidegate_policy_analysis::{
+    Amendment, Finding,
     cases::{self, CaseResult, Mismatch, Report, Verdict},
 };
 

@@ -1,0 +1,30 @@
+//! Static analysis of IAM policies. Nothing here is on the authorization path.
+//!
+//! | task | entry point |
+//! |--|--|
+//! | lint a policy and apply suggested fixes | [`lint()`], [`lint_text`], [`mend`] |
+//! | find the conditions under which a request is allowed | [`reachability::outlook`] |
+//! | find who can perform an action | [`reachability::who_can`] |
+//! | list what a principal can do | [`reachability::what_can`] |
+//! | find access granted outside an account | [`reachability::external_access`] |
+//! | compare two versions of a policy | [`reachability::compare`] |
+//! | run a policy test file | [`cases::run`] |
+//!
+//! Analysis works on the evaluator's own compiled statements ([`tidegate_policy::internals`]), so
+//! both interpret a policy the same way.
+//!
+//! # Invariants
+//!
+//! Each is a property test in `src/tests`:
+//! - a symbolic result agrees with [`tidegate_policy::authorize`] on every concrete request;
+//! - a comparison that reports itself complete contains every difference that a request can show;
+//! - a fix that claims to preserve a policy's meaning changes no decision.
+
+pub mod cases;
+mod lint;
+pub mod reachability;
+
+pub use lint::{Amendment, Finding, Fix, LintCode, LintLevel, Mended, lint, lint_text, mend};
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,20 @@
+//! Tests of the analyses against the evaluator, and of the evaluator against the conformance
+//! corpus in `crates/policy/testdata`. They are unit tests to avoid linking another binary.
+
+mod corpus;
+mod fixes;
+mod questions;
+mod reachability;
+
+// The generators and the reference evaluator are shared with the evaluator's own tests.
+#[allow(dead_code, reason = "only partly used by this crate")]
+#[path = "../../policy/tests/evaluation/case.rs"]
+mod case;
+#[path = "../../policy/tests/evaluation/generate.rs"]
+mod generate;
+#[path = "../../policy/tests/evaluation/language.rs"]
+mod language;
+#[path = "../../policy/tests/evaluation/oracle.rs"]
+mod oracle;
+#[path = "../../policy/tests/evaluation/words.rs"]
+mod words;
