@@ -42,9 +42,12 @@ pub mod views;
 pub mod attestation;
 mod cluster;
 pub mod forks;
+#[cfg(test)]
+mod golden;
 pub mod peer_authz;
 pub mod router;
 pub mod sealing;
+mod staleness;
 mod startup;
 
 pub use cluster::{Cluster, NodeStatus, OwnHealth};

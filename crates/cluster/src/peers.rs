@@ -4,9 +4,10 @@
 pub mod dial;
 mod raft_stream;
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, panic::AssertUnwindSafe, sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use parking_lot::{Mutex, RwLock};
 use tidegate_consensus::RaftMessage;
 use tidegate_proto::peer::v1::{
@@ -15,7 +16,10 @@ use tidegate_proto::peer::v1::{
 };
 use tidegate_replica::{Lane, NodeId, RegionName};
 use tidegate_service::View;
-use tokio::{sync::mpsc, task::JoinHandle};
+use tokio::{
+    sync::{Notify, mpsc},
+    task::JoinHandle,
+};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::transport::Channel;
 
@@ -75,7 +79,7 @@ pub(crate) struct Me {
     pub(crate) region: RegionName,
     pub(crate) views: Arc<Views>,
     /// A peer has said that this node was evicted.
-    pub(crate) suspected: Arc<tokio::sync::Notify>,
+    pub(crate) suspected: Arc<Notify>,
 }
 
 /// Stands in the refusal of a stream of gossip from a node that was evicted.
@@ -88,6 +92,7 @@ pub struct Peers {
     dialer: Dialer,
     link: Arc<LinkModel>,
     known: RwLock<BTreeMap<NodeId, Arc<Peer>>>,
+    task_panicked: Arc<Notify>,
 }
 
 /// Why a request to a peer failed.
@@ -115,7 +120,22 @@ pub enum CallError {
 
 impl Peers {
     pub(crate) fn new(me: Me, dialer: Dialer, link: Arc<LinkModel>) -> Self {
-        Self { me, dialer, link, known: RwLock::new(BTreeMap::new()) }
+        Self { me, dialer, link, known: RwLock::default(), task_panicked: Arc::default() }
+    }
+
+    /// Waits until one of the tasks that maintain the streams to a peer panics.
+    pub async fn panicked(&self) {
+        self.task_panicked.notified().await;
+    }
+
+    /// Spawns a task that runs until its peer is removed.
+    fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> JoinHandle<()> {
+        let panicked = Arc::clone(&self.task_panicked);
+        tokio::spawn(AssertUnwindSafe(task).catch_unwind().map(move |result| {
+            if result.is_err() {
+                panicked.notify_one();
+            }
+        }))
     }
 
     /// Returns when a peer has said that this node was evicted.
@@ -163,7 +183,7 @@ impl Peers {
         let mut lane = |lane: WireLane, room: usize| {
             let (input, waiting) = mpsc::channel(room);
             let (shaped, output) = mpsc::channel(room);
-            tasks.push(tokio::spawn(shape(Arc::clone(&self.link), ends.clone(), waiting, shaped)));
+            tasks.push(self.spawn(shape(Arc::clone(&self.link), ends.clone(), waiting, shaped)));
             let courier = Courier {
                 me: self.me.clone(),
                 dialer: self.dialer.clone(),
@@ -171,14 +191,14 @@ impl Peers {
                 address: place.address.clone(),
                 lane,
             };
-            tasks.push(tokio::spawn(courier.run(output)));
+            tasks.push(self.spawn(courier.run(output)));
             input
         };
         let urgent = lane(WireLane::Urgent, URGENT_MAX);
         let bulk = lane(WireLane::Bulk, BULK_MAX);
         let (raft, asked) = RaftLane::new();
         let carrier = Carrier { dialer: self.dialer.clone(), node, address: place.address.clone() };
-        tasks.push(tokio::spawn(carrier.run(asked)));
+        tasks.push(self.spawn(carrier.run(asked)));
         Peer { place, urgent, bulk, calls: Mutex::new(None), raft, tasks }
     }
 

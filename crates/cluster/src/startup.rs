@@ -43,8 +43,7 @@ impl Cluster {
         tls: Option<NodeTls>,
     ) -> Result<(Arc<Self>, GossipTask), OpenError> {
         let Storage { config, store, view, region, digests, cluster_key, recovery_key } = storage;
-        let me = NodeId(config.node);
-        let positions = view.positions.clone();
+        let (me, positions) = (NodeId(config.node), view.positions.clone());
         let is_new = view.directory.placement(GroupId::DIRECTORY).is_none();
         let clock = Arc::new(ClusterClock::new(platform));
         clock.follow(view.directory.cluster());

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message as _;
 use tidegate_consensus::{Applied, Committed, EntryPosition, Frozen, Machine};
-use tidegate_model::{DirectoryState, Envelope, GroupState, LocalRow, version::carry};
+use tidegate_model::{Envelope, LocalRow, version::carry};
 use tidegate_replica::{Clock, Dot, Frame, GroupId, Message, Origin, Record, Replaced, Stamp};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
 
@@ -27,78 +27,13 @@ use tidegate_net::{
     telemetry::metrics::{GroupLabel, Metrics},
 };
 
+mod any_state;
 mod digests;
 pub mod joining;
 
 pub use crate::recovery::generations;
+pub use any_state::AnyState;
 pub use digests::Digests;
-
-/// The state of a group of either kind.
-#[derive(Clone, Debug)]
-pub enum AnyState {
-    /// The directory group.
-    Directory(DirectoryState),
-    /// An account group.
-    Accounts(GroupState),
-}
-
-impl AnyState {
-    /// Returns the empty state of `group`.
-    pub fn new(group: GroupId) -> Self {
-        if group == GroupId::DIRECTORY {
-            Self::Directory(DirectoryState::default())
-        } else {
-            Self::Accounts(GroupState::new(group))
-        }
-    }
-
-    fn apply(&mut self, at: EntryPosition, envelope: &Envelope) -> tidegate_model::Applied {
-        match self {
-            Self::Directory(state) => state.apply(at.index, at.time, envelope),
-            Self::Accounts(state) => state.apply(at.index, at.time, envelope),
-        }
-    }
-
-    fn for_view(&self) -> Self {
-        match self {
-            Self::Directory(_) => self.clone(),
-            Self::Accounts(state) => Self::Accounts(state.for_view()),
-        }
-    }
-
-    fn version(&self) -> u32 {
-        match self {
-            Self::Directory(state) => state.version(),
-            Self::Accounts(state) => state.version(),
-        }
-    }
-
-    /// Merges a stored or replicated record into the state.
-    pub fn absorb(&mut self, record: &Record) -> Result<(), tidegate_model::BadRecord> {
-        match self {
-            Self::Directory(state) => state.absorb(record),
-            Self::Accounts(state) => state.absorb(record),
-        }
-    }
-
-    fn absorb_local(
-        &mut self,
-        key: &[u8],
-        value: Option<&[u8]>,
-    ) -> Result<(), tidegate_model::BadRecord> {
-        match self {
-            Self::Directory(state) => state.absorb_local(key, value),
-            Self::Accounts(state) => state.absorb_local(key, value),
-        }
-    }
-
-    fn local_rows(&self) -> Vec<LocalRow> {
-        match self {
-            Self::Directory(state) => state.local_rows().collect(),
-            Self::Accounts(state) => state.local_rows().collect(),
-        }
-    }
-}
 
 /// What one step of applying leaves behind for its publication.
 #[derive(Debug)]

@@ -49,7 +49,7 @@ pub(super) fn check(cluster: &Cluster, bytes: &Bytes) -> Result<(), ServiceError
     let organization = view.organization();
     let state = Arc::clone(state);
     let caller =
-        Caller { reference, account, group, state, resolved, context, organization, witness: None };
+        Caller { reference, account, group, state, resolved, context, organization, checks: None };
     match lift {
         Some(lift) => check_foreign_lift(&view, &caller, lift),
         None => check_set_quota(&view, &caller, envelope.account),

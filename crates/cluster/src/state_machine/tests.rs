@@ -12,6 +12,8 @@ use tidegate_replica::NodeId;
 use tidegate_service::View;
 use tidegate_store::{Change, Committer, Engine, MemoryEngine};
 
+use tidegate_model::{DirectoryState, GroupState};
+
 use super::*;
 use tidegate_net::platform::TokioPlatform;
 

@@ -1,0 +1,76 @@
+//! A common interface to the states of the directory group and of account groups.
+
+use tidegate_consensus::EntryPosition;
+use tidegate_model::{DirectoryState, Envelope, GroupState, LocalRow};
+use tidegate_replica::{GroupId, Record};
+
+/// The state of a group of either kind.
+#[derive(Clone, Debug)]
+pub enum AnyState {
+    /// The directory group.
+    Directory(DirectoryState),
+    /// An account group.
+    Accounts(GroupState),
+}
+
+impl AnyState {
+    /// Returns the empty state of `group`.
+    pub fn new(group: GroupId) -> Self {
+        if group == GroupId::DIRECTORY {
+            Self::Directory(DirectoryState::default())
+        } else {
+            Self::Accounts(GroupState::new(group))
+        }
+    }
+
+    pub(super) fn apply(
+        &mut self,
+        at: EntryPosition,
+        envelope: &Envelope,
+    ) -> tidegate_model::Applied {
+        match self {
+            Self::Directory(state) => state.apply(at.index, at.time, envelope),
+            Self::Accounts(state) => state.apply(at.index, at.time, envelope),
+        }
+    }
+
+    pub(super) fn for_view(&self) -> Self {
+        match self {
+            Self::Directory(_) => self.clone(),
+            Self::Accounts(state) => Self::Accounts(state.for_view()),
+        }
+    }
+
+    pub(super) fn version(&self) -> u32 {
+        match self {
+            Self::Directory(state) => state.version(),
+            Self::Accounts(state) => state.version(),
+        }
+    }
+
+    /// Merges a stored or replicated record into the state.
+    pub fn absorb(&mut self, record: &Record) -> Result<(), tidegate_model::BadRecord> {
+        match self {
+            Self::Directory(state) => state.absorb(record),
+            Self::Accounts(state) => state.absorb(record),
+        }
+    }
+
+    pub(super) fn absorb_local(
+        &mut self,
+        key: &[u8],
+        value: Option<&[u8]>,
+    ) -> Result<(), tidegate_model::BadRecord> {
+        match self {
+            Self::Directory(state) => state.absorb_local(key, value),
+            Self::Accounts(state) => state.absorb_local(key, value),
+        }
+    }
+
+    pub(super) fn local_rows(&self) -> Vec<LocalRow> {
+        match self {
+            Self::Directory(state) => state.local_rows().collect(),
+            Self::Accounts(state) => state.local_rows().collect(),
+        }
+    }
+}
