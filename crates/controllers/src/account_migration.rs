@@ -1,10 +1,11 @@
-//! Moves of accounts: whoever leads the group that an account leaves brings it to its new one.
+//! Migrates accounts between Raft groups, on the leader of the source group.
 //!
-//! Each step follows from what this node's view says of both groups, and may be repeated: so a leader that stops in the middle is
-//! followed by one that goes on where it was. See `tidegate_model::membership` for the steps.
+//! Each step follows from this node's view of both groups and is idempotent, so a new leader
+//! resumes where the previous one stopped. `tidegate_model::membership` describes the steps.
 
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, time::Duration};
 
+use tidegate_cluster::{Cluster, gossip::Input};
 use tidegate_model::{
     CallerRef, Command, Envelope, GroupState, Key,
     command::caller_kind,
@@ -20,37 +21,44 @@ use tidegate_service::{Reason, ServiceError};
 use tidegate_store::{NodeStore, StoreError};
 use tokio::sync::oneshot;
 
-use tidegate_cluster::{cluster::Cluster, gossip::Input};
+use crate::{
+    error::ControllerError,
+    runner::{Controller, Requeue},
+};
 
-/// How often a leader looks, beside every change of its view.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
-/// How long it rests between two looks: a view that changes all the time is not looked through each time.
-const PAUSE: Duration = Duration::from_millis(20);
-/// How long one step may take before the leader looks again.
-const STEP_MAX: Duration = Duration::from_secs(10);
-/// Bytes of rows in one part: with what stands around them they fit into an entry, and one row that is larger does so alone.
+/// The longest wait for a view change.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The minimum delay between passes.
+const DEBOUNCE: Duration = Duration::from_millis(20);
+/// The timeout of one step.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
+/// Row bytes per part, so that a part fits a log entry. A larger row is sent alone.
 const PART_BYTES: usize = 40 << 10;
-/// Rows that one look into the store reads.
+/// Rows per store read.
 const ROWS_AT_ONCE: usize = 256;
-/// Stands before the id of a request in the name of the last row of a part: behind every key.
+/// The cursor prefix of idempotency records, which sorts after every row key.
 const REQUESTS: u8 = 0xff;
 
-/// Carries out moves, as long as the node lives.
-pub async fn run(cluster: Arc<Cluster>, store: NodeStore) {
-    let mut changes = cluster.views.changes();
-    let mut moves = Moves { cluster, store, settled: BTreeMap::new() };
-    loop {
-        moves.look().await;
-        let _woken = tokio::time::timeout(LOOK_EVERY, changes.changed()).await.is_ok();
-        tokio::time::sleep(PAUSE).await;
+/// Migrates accounts out of the Raft groups that this node leads.
+#[derive(Default)]
+pub(crate) struct AccountMigration {
+    /// By account and epoch, the positions at which the migration was first seen to be complete.
+    settled: BTreeMap<(u64, u64), Clock>,
+}
+
+impl Controller for AccountMigration {
+    const NAME: &'static str = "account_migration";
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        Migrator { cluster, settled: &mut self.settled }.advance_all().await;
+        Ok(Requeue::OnViewChange { at_most: POLL_INTERVAL, debounce: DEBOUNCE })
     }
 }
 
-struct Moves {
-    cluster: Arc<Cluster>,
-    store: NodeStore,
-    /// Of each account and epoch the positions at which it was first seen to have moved.
-    settled: BTreeMap<(u64, u64), Clock>,
+/// One pass over the migrations in progress.
+struct Migrator<'a> {
+    cluster: &'a Cluster,
+    settled: &'a mut BTreeMap<(u64, u64), Clock>,
 }
 
 fn failed(error: &StoreError) -> ServiceError {
@@ -61,7 +69,7 @@ fn unknown(account: AccountId) -> ServiceError {
     ServiceError::new(Reason::AccountNotFound, format!("the account {account} is not here yet"))
 }
 
-/// A part of an account on its way.
+/// A batch of an account's rows and idempotency records.
 #[derive(Debug, Default)]
 struct Part {
     rows: Vec<Row>,
@@ -72,7 +80,7 @@ struct Part {
 }
 
 impl Part {
-    /// Whether one more of this size goes in.
+    /// Counts an item of this size, and returns true if it fits.
     fn takes(&mut self, bytes: usize) -> bool {
         let takes = self.bytes == 0 || self.bytes + bytes <= PART_BYTES;
         self.bytes += bytes;
@@ -80,28 +88,29 @@ impl Part {
     }
 }
 
-/// An account on its way from one group to another.
-struct Move<'a> {
+/// A migration in progress.
+struct Migration<'a> {
     account: AccountId,
     old: GroupId,
     new: GroupId,
     placement: &'a AccountPlacement,
 }
 
-impl Move<'_> {
+impl Migration<'_> {
     /// The epoch that ends.
     fn old_epoch(&self) -> u64 {
         self.placement.epoch - 1
     }
 
-    /// Rows of the account in the old group behind a plain key, live ones, ordered by plain key: about [`ROWS_AT_ONCE`].
+    /// Returns about [`ROWS_AT_ONCE`] live rows from the source group, ordered by their epoch-free
+    /// key and starting after `after`.
     fn rows(
         &self,
         store: &NodeStore,
         after: &[u8],
     ) -> Result<Vec<(Vec<u8>, Record)>, ServiceError> {
         let mut found = Vec::new();
-        // Keys of one kind and account stand together. The kinds of accounts' rows are those below 64.
+        // Keys of one kind and account are adjacent. Account rows have kinds below 64.
         for kind in after.first().copied().unwrap_or(1)..64 {
             let number = self.account.as_u64().to_be_bytes();
             let plain = [&[kind][..], &number].concat();
@@ -140,7 +149,7 @@ impl Move<'_> {
         Ok(found)
     }
 
-    /// The next part behind `after`.
+    /// Returns the part that follows `after`.
     fn part(
         &self,
         store: &NodeStore,
@@ -177,8 +186,8 @@ impl Move<'_> {
     }
 }
 
-impl Moves {
-    async fn look(&mut self) {
+impl Migrator<'_> {
+    async fn advance_all(&mut self) {
         let view = self.cluster.views.load();
         self.settled.retain(|(account, epoch), _| {
             view.directory.moving().any(|m| m.account == *account && m.epoch == *epoch)
@@ -189,11 +198,11 @@ impl Moves {
             if !self.cluster.group(old).is_some_and(|group| group.is_leading()) {
                 continue;
             }
-            let moving = Move { account, old, new, placement };
+            let moving = Migration { account, old, new, placement };
             let done = if placement.moved {
                 self.release(&moving).await
             } else {
-                self.hand_over(&moving).await
+                self.transfer(&moving).await
             };
             if let Err(error) = done {
                 tracing::info!(%account, from = %old, to = %new, %error, "a move of an account goes on");
@@ -214,19 +223,21 @@ impl Moves {
             command: Some(command.into()),
             ..Envelope::default()
         };
-        let (index, _) = self.cluster.propose(group, &envelope, STEP_MAX).await?;
+        let (index, _) = self.cluster.propose(group, &envelope, STEP_TIMEOUT).await?;
         self.covering(&Clock::from_iter([(self.cluster.origin(group), index)])).await
     }
 
     async fn covering(&self, positions: &Clock) -> Result<(), ServiceError> {
-        let covering = self.cluster.views.covering(positions, STEP_MAX).await;
-        covering.map(drop).ok_or_else(|| tidegate_api::context::not_yet(&self.cluster, positions))
+        let covering = self.cluster.views.covering(positions, STEP_TIMEOUT).await;
+        covering.map(drop).ok_or_else(|| {
+            ServiceError::new(Reason::NotReady, "timed out waiting for the local view to catch up")
+        })
     }
 
-    /// Fences the account here, and hands it over part by part.
-    async fn hand_over(&self, moving: &Move<'_>) -> Result<(), ServiceError> {
-        let Move { account, old, new, placement } = moving;
-        // As far as a leader of now: with the requests that are remembered, which gossip does not bring.
+    /// Fences the account in the source group, and transfers it part by part.
+    async fn transfer(&self, moving: &Migration<'_>) -> Result<(), ServiceError> {
+        let Migration { account, old, new, placement } = moving;
+        // Catch up with the log first: gossip does not replicate idempotency records.
         let positions = self.cluster.read_index_here(vec![*old]).await;
         if positions.is_empty() {
             return Ok(());
@@ -250,7 +261,7 @@ impl Moves {
             let after = home.map(|home| home.upto.clone()).unwrap_or_default();
             let state = view.groups.get(&old.0).ok_or_else(|| unknown(*account))?;
             let Part { rows, requests, upto, last, .. } =
-                moving.part(&self.store, state, &after)?;
+                moving.part(&self.cluster.store, state, &after)?;
             let adopt = AdoptAccount {
                 epoch: placement.epoch,
                 from: old.0,
@@ -270,7 +281,7 @@ impl Moves {
     }
 
     /// The fence of the account, as this node's view has it.
-    fn fence_of(&self, moving: &Move<'_>) -> Result<Option<Fence>, ServiceError> {
+    fn fence_of(&self, moving: &Migration<'_>) -> Result<Option<Fence>, ServiceError> {
         let view = self.cluster.views.load();
         let place = view.groups.get(&moving.old.0).and_then(|group| group.place(moving.account));
         let place = place.filter(|place| place.epoch == moving.old_epoch());
@@ -278,9 +289,9 @@ impl Moves {
         Ok(place.fence.as_deref().cloned())
     }
 
-    /// Forgets the account here, once every member decides on what the new group has.
-    async fn release(&mut self, moving: &Move<'_>) -> Result<(), ServiceError> {
-        let Move { account, old, new, placement } = moving;
+    /// Deletes the account from the source group, once every node serves it from the new one.
+    async fn release(&mut self, moving: &Migration<'_>) -> Result<(), ServiceError> {
+        let Migration { account, old, new, placement } = moving;
         let view = self.cluster.views.load();
         let name = (account.as_u64(), placement.epoch);
         let now = || view.positions_of(&[GroupId::DIRECTORY, *new]);
@@ -288,13 +299,13 @@ impl Moves {
         let (reply, status) = oneshot::channel();
         self.cluster.gossip.tell(Input::Status(reply)).await;
         let Ok(status) = status.await else { return Ok(()) };
-        // This node's own view had them when they were seen first.
+        // This node's own view already covered these positions when they were recorded.
         let mut others = status.peers.iter().filter(|peer| peer.node != self.cluster.me);
         if !others.all(|peer| peer.published.covers_clock(&settled)) {
             return Ok(());
         }
         loop {
-            let rows = moving.rows(&self.store, &[])?;
+            let rows = moving.rows(&self.cluster.store, &[])?;
             if rows.is_empty() {
                 break;
             }

@@ -1,11 +1,11 @@
-//! A backup: one state of each group, sealed under the cluster's key.
+//! The backup format: a snapshot of each Raft group, encrypted with the cluster key.
 //!
-//! A file has one part or several, one from each node that was asked. A part is a line that says what it is, the part's id,
-//! and frames: four bytes of length, and so many sealed bytes. Each frame is bound to the part and to its place in it, and the
-//! last one says that it is the last: nothing can be cut off, left out or put elsewhere unnoticed.
+//! A file has one part from each node that contributed. A part is a magic line, the part's ID, and
+//! frames: a four-byte length and the ciphertext. Each frame is bound to its part and its index,
+//! and the last one is marked, so truncation, omission and reordering are detected.
 //!
-//! A group's state is what its Raft group would send to a new voter, of one log index. The directory is read first, so an
-//! account that it has is in its group.
+//! A group's snapshot is what it would send to a new voter. The directory is read first, so every
+//! account that it lists is in its group's snapshot.
 
 mod restore;
 
@@ -19,13 +19,12 @@ use bytes::Bytes;
 use futures::Stream;
 use prost::Message;
 use tidegate_authn::{ClusterKey, SealError};
+use tidegate_cluster::{Cluster, state_machine::read_chunks};
 use tidegate_consensus::Group;
 use tidegate_model::Key;
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 use tidegate_store::{Batch, StoreError, Tree};
-
-use tidegate_cluster::{cluster::Cluster, state_machine::read_chunks};
 
 pub use restore::{RestoreError, restore};
 
@@ -33,21 +32,21 @@ pub use restore::{RestoreError, restore};
 const MAGIC: &[u8] = b"tidegate backup 2\n";
 /// The start of that line in every format.
 const MAGIC_PREFIX: &[u8] = b"tidegate backup ";
-/// Bytes of a part's id.
+/// The length of a part's ID.
 const ID_BYTES: usize = 16;
-/// Bytes of a frame. The largest chunk of a state is one record with a few small ones.
+/// The size limit of a frame. The largest chunk is one large record and a few small ones.
 const FRAME_BYTES_MAX: usize = 16 << 20;
 
-/// Where a part comes from.
+/// The header of a part.
 #[derive(Clone, PartialEq, Eq, Message)]
 pub struct Head {
     /// The cluster's id.
     #[prost(string, tag = "1")]
     pub cluster_id: String,
-    /// Its name.
+    /// The cluster's name.
     #[prost(string, tag = "2")]
     pub cluster_name: String,
-    /// When the part was begun, in milliseconds since the Unix epoch.
+    /// When the part was started, in milliseconds since the Unix epoch.
     #[prost(uint64, tag = "3")]
     pub taken: u64,
     /// The node that wrote it.
@@ -60,7 +59,7 @@ pub struct Head {
 
 /// A piece of a group's state.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct Chunk {
+pub(crate) struct Chunk {
     #[prost(uint32, tag = "1")]
     group: u32,
     /// The log index of the state.
@@ -76,10 +75,10 @@ pub struct Chunk {
 
 /// The end of a part.
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct End {}
+pub(crate) struct End {}
 
 #[derive(Clone, PartialEq, Eq, Message)]
-pub struct Frame {
+pub(crate) struct Frame {
     #[prost(message, optional, tag = "1")]
     head: Option<Head>,
     #[prost(message, optional, tag = "2")]
@@ -88,7 +87,7 @@ pub struct Frame {
     end: Option<End>,
 }
 
-/// Names the place that a frame is bound to.
+/// Returns the associated data that binds a frame to its part and index.
 fn place(id: &[u8], number: u64) -> String {
     format!("backup {} {number}", hex::encode(id))
 }
@@ -114,8 +113,8 @@ impl Writer {
     }
 }
 
-/// Where each account lives, and whether it is on its way to another group. Groups are read one after the other, so what
-/// moves meanwhile would be in none of them, or in two.
+/// Returns each account's group and epoch, or fails during a migration. Groups are read in turn, so
+/// a migrating account could end up in neither or both.
 fn places(cluster: &Cluster) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> {
     let view = cluster.views.load();
     if let Some(account) = view.directory.moving().next() {
@@ -128,7 +127,7 @@ fn places(cluster: &Cluster) -> Result<BTreeMap<u64, (u32, u64)>, ServiceError> 
     Ok(view.directory.accounts().map(|a| (a.account, (a.group, a.epoch))).collect())
 }
 
-/// One part with the states of these groups, the directory first where it is among them.
+/// Streams one part with the snapshots of `groups`, the directory first.
 pub fn write(
     cluster: Arc<Cluster>,
     mut groups: Vec<Group>,
@@ -141,8 +140,8 @@ pub fn write(
         let before = places(&cluster)?;
         yield [MAGIC, &id].concat().into();
         let view = cluster.views.load();
-        let cluster = view.directory.cluster().map(|c| (c.id.clone(), c.name.clone()));
-        let (cluster_id, cluster_name) = cluster.unwrap_or_default();
+        let identity = view.directory.cluster().map(|c| (c.id.clone(), c.name.clone()));
+        let (cluster_id, cluster_name) = identity.unwrap_or_default();
         let (taken, node) = (cluster.platform.real_wall().0, cluster.me.0);
         let mut writer = Writer { cluster: Arc::clone(&cluster), id, frames: 0 };
         let head = Some(Head { cluster_id, cluster_name, taken, node, backup_id });
@@ -152,7 +151,8 @@ pub fn write(
             let failed = |why: String| {
                 ServiceError::new(Reason::NotReady, format!("g{number} can't be read now: {why}"))
             };
-            // A new voter makes the group anew from its log, while the view has it from gossip. The view is read first: writes go on.
+            // A new voter's state machine may lag behind its view, which gossip filled. The view is
+            // read first because writes continue.
             let known = cluster.views.load().positions.get(cluster.origin(group.id()));
             let image = group.image().await.map_err(|e| failed(e.to_string()))?;
             let (index, time) = (image.index, image.time);
@@ -178,10 +178,10 @@ pub fn write(
     }
 }
 
-/// The time of the last backup in the store.
+/// The store key of the time of the last backup.
 const LAST: &str = "last-backup";
 
-/// Notes that this node has given a backup all that was asked of it.
+/// Records that this node has completed its part of a backup.
 pub async fn note(cluster: &Cluster) -> Result<(), StoreError> {
     let now = cluster.platform.real_wall().0 / 1_000;
     cluster.metrics.last_backup.set(i64::try_from(now).unwrap_or(i64::MAX));
@@ -190,7 +190,7 @@ pub async fn note(cluster: &Cluster) -> Result<(), StoreError> {
     cluster.store.committer().commit(&batch).await
 }
 
-/// Reads when the last backup was, from before the node started.
+/// Restores the last backup time to the metrics after a restart.
 pub fn recall(cluster: &Cluster) -> Result<(), StoreError> {
     let last = cluster
         .store
@@ -200,13 +200,13 @@ pub fn recall(cluster: &Cluster) -> Result<(), StoreError> {
     Ok(())
 }
 
-/// A file that is no whole backup, or that this key does not open.
+/// The reason why a backup cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
     /// The file can't be read.
     #[error("the backup can't be read")]
     Io(#[from] io::Error),
-    /// Something else.
+    /// The file is not a backup.
     #[error("this is no backup of Tidegate")]
     Foreign,
     /// The format of builds from before the first release.
@@ -218,10 +218,10 @@ pub enum BackupError {
     /// A format that this build does not know yet.
     #[error("the backup was written in a newer format: use a newer build")]
     NewerFormat,
-    /// The end is missing.
+    /// The file is truncated.
     #[error("the backup is not whole: it was cut off")]
     Cut,
-    /// Another cluster key, or another byte somewhere.
+    /// The cluster key is wrong, or the file was modified.
     #[error("the backup can't be opened: the cluster key is another one, or the file was altered")]
     Sealed(#[source] SealError),
     /// A frame that no build writes.
@@ -243,7 +243,7 @@ struct Image {
     chunks: Vec<Bytes>,
 }
 
-/// A backup that was read and found to be whole.
+/// A backup that has been read and verified to be complete.
 #[derive(Debug)]
 pub struct Backup {
     head: Head,
@@ -259,13 +259,13 @@ pub struct Contents {
     pub users: usize,
     /// Roles.
     pub roles: usize,
-    /// Managed policies that accounts have made.
+    /// Customer managed policies.
     pub policies: usize,
     /// Access keys.
     pub access_keys: usize,
 }
 
-/// Fills `buffer`. `false`: there was nothing more to read.
+/// Fills `buffer`. Returns false at the end of the input.
 fn fill(from: &mut impl Read, buffer: &mut [u8]) -> Result<bool, BackupError> {
     let mut read = 0;
     while let Some(rest) = buffer.get_mut(read..).filter(|rest| !rest.is_empty()) {
@@ -281,7 +281,7 @@ fn fill(from: &mut impl Read, buffer: &mut [u8]) -> Result<bool, BackupError> {
 }
 
 impl Backup {
-    /// Reads a backup and checks that it is whole.
+    /// Reads a backup and checks that it is complete.
     ///
     /// # Errors
     /// See [`BackupError`].
@@ -355,7 +355,7 @@ impl Backup {
         Ok(part)
     }
 
-    /// Takes in what another node wrote.
+    /// Adds another node's part.
     fn add(&mut self, part: Self) -> Result<(), BackupError> {
         if part.head.cluster_id != self.head.cluster_id {
             let (one, other) = (&self.head.cluster_id, part.head.cluster_id);
@@ -372,7 +372,7 @@ impl Backup {
         Ok(())
     }
 
-    /// Where it comes from.
+    /// Returns the header of the first part.
     pub fn head(&self) -> &Head {
         &self.head
     }
@@ -382,10 +382,10 @@ impl Backup {
         self.images.iter().map(|(group, image)| (GroupId(*group), image.index))
     }
 
-    /// Reads all of it, and says what it holds.
+    /// Decodes every record and counts the entities.
     ///
     /// # Errors
-    /// This build can't read a record.
+    /// This build cannot decode a record.
     pub fn contents(&self) -> Result<Contents, BackupError> {
         let mut contents = Contents::default();
         for (group, image) in &self.images {

@@ -1,40 +1,47 @@
-//! The beginning of a cluster, and the second half of making an account: whoever leads the directory sees to both.
+//! Bootstraps the cluster and completes account creation and closure, on the directory's leader.
 
 mod closing;
 
-use std::{fs, sync::Arc, time::Duration};
+use std::{fs, time::Duration};
 
+use tidegate_cluster::{
+    Cluster,
+    config::{Founding, NodeConfig},
+};
 use tidegate_model::{
     CallerRef, Command, Envelope,
     command::{ActivateAccount, CreateCluster, InitAccount, caller_kind},
-    record::{AccessKey, AccountPlacement, Cluster, Node, Placement},
+    record::{AccessKey, AccountPlacement, Cluster as ClusterRecord, Node, Placement},
 };
 use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 
-use tidegate_cluster::{
-    cluster::Cluster,
-    config::{Founding, NodeConfig},
+use crate::{
+    error::ControllerError,
+    runner::{Controller, Requeue},
 };
 
-/// How often the leader looks for what is to be done, beside every change of the directory.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long one step may take.
-const STEP_MAX: Duration = Duration::from_secs(5);
+/// The longest wait for a view change.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The timeout of one proposal.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// Returns the caller of commands that the cluster issues itself.
 pub fn system() -> CallerRef {
     CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() }
 }
 
-/// Founds the cluster and completes accounts, as long as the node lives.
-pub async fn run(cluster: Arc<Cluster>) {
-    let mut changes = cluster.views.changes();
-    loop {
-        let leads = cluster.group(GroupId::DIRECTORY).is_some_and(|g| g.is_leading());
-        if leads {
-            step(&cluster).await;
+/// Creates the cluster, and completes the creation and closure of accounts.
+pub(crate) struct Bootstrap;
+
+impl Controller for Bootstrap {
+    const NAME: &'static str = "bootstrap";
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        if cluster.group(GroupId::DIRECTORY).is_some_and(|g| g.is_leading()) {
+            step(cluster).await;
         }
-        let _woken = tokio::time::timeout(LOOK_EVERY, changes.changed()).await.is_ok();
+        Ok(Requeue::OnViewChange { at_most: POLL_INTERVAL, debounce: Duration::ZERO })
     }
 }
 
@@ -42,10 +49,10 @@ async fn step(cluster: &Cluster) {
     let view = cluster.views.load();
     if view.directory.cluster().is_none() {
         if let Some(founding) = &cluster.config.founding {
-            match found(cluster, founding) {
+            match create_cluster(cluster, founding) {
                 Ok(envelope) => report(
                     "the cluster can't be founded",
-                    cluster.propose(GroupId::DIRECTORY, &envelope, STEP_MAX).await,
+                    cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await,
                 ),
                 Err(why) => tracing::error!(why, "the cluster can't be founded"),
             }
@@ -69,7 +76,7 @@ fn report<T>(what: &str, result: Result<T, tidegate_service::ServiceError>) {
     }
 }
 
-/// The saga's second and third step. Each may be repeated: the group answers the same, and activation is idempotent.
+/// Runs the second and third step of account creation. Both are idempotent.
 async fn complete(cluster: &Cluster, account: &AccountPlacement) {
     let init = InitAccount {
         name: account.name.clone(),
@@ -84,7 +91,7 @@ async fn complete(cluster: &Cluster, account: &AccountPlacement) {
         command: Some(Command::InitAccount(init)),
         ..Envelope::default()
     };
-    if let Err(error) = cluster.propose(GroupId(account.group), &envelope, STEP_MAX).await {
+    if let Err(error) = cluster.propose(GroupId(account.group), &envelope, STEP_TIMEOUT).await {
         tracing::debug!(%error, account = account.account, "an account is not complete yet");
         return;
     }
@@ -97,12 +104,12 @@ async fn complete(cluster: &Cluster, account: &AccountPlacement) {
     };
     report(
         "an account can't be activated",
-        cluster.propose(GroupId::DIRECTORY, &activate, STEP_MAX).await,
+        cluster.propose(GroupId::DIRECTORY, &activate, STEP_TIMEOUT).await,
     );
 }
 
-/// The nodes that the settings name, this one first.
-pub fn nodes(config: &NodeConfig) -> Vec<Node> {
+/// Returns the configured nodes, this one first.
+pub(crate) fn nodes(config: &NodeConfig) -> Vec<Node> {
     let address = |advertised: &Option<String>, listen: &String| {
         advertised.clone().unwrap_or_else(|| listen.clone())
     };
@@ -123,7 +130,7 @@ pub fn nodes(config: &NodeConfig) -> Vec<Node> {
     nodes
 }
 
-fn found(cluster: &Cluster, founding: &Founding) -> Result<Envelope, String> {
+fn create_cluster(cluster: &Cluster, founding: &Founding) -> Result<Envelope, String> {
     let config = &cluster.config;
     let mut id = [0; 16];
     cluster.platform.entropy(&mut id);
@@ -162,12 +169,12 @@ fn found(cluster: &Cluster, founding: &Founding) -> Result<Envelope, String> {
         root_key: Some(root_key),
         ..AccountPlacement::default()
     };
-    let cluster = Cluster {
+    let record = ClusterRecord {
         id: hex::encode(id),
         name: config.cluster.clone(),
         development: founding.development,
         operator: operator.account,
-        ..Cluster::default()
+        ..ClusterRecord::default()
     };
     if founding.development {
         tracing::warn!(
@@ -175,7 +182,7 @@ fn found(cluster: &Cluster, founding: &Founding) -> Result<Envelope, String> {
         );
     }
     let command =
-        CreateCluster { cluster: Some(cluster), nodes, placements, operator: Some(operator) };
+        CreateCluster { cluster: Some(record), nodes, placements, operator: Some(operator) };
     Ok(Envelope {
         request_id: "found".to_owned(),
         caller: Some(system()),

@@ -1,13 +1,13 @@
-//! Nodes whose states differ where they must be equal: the account is found, fenced at the node that disagrees with the group's voters, and
-//! fetched anew.
+//! Detects accounts whose local state differs from the voters', fences them, and repairs them.
 //!
-//! Digests of whole groups travel with every acknowledgement, and an inequality is alarmed (`tidegate_replica::Alarm`). From there a node
-//! that disagrees with a voter asks it for the digest of each account. It decides nothing about an account that differs until its rows are
-//! those of the voters: everybody else goes on. A reader's rows are fetched anew by itself. A voter's come from its log, so that nothing of
-//! them can be fetched without breaking what it has promised: it stays fenced until another votes in its place.
+//! Every acknowledgement includes a digest of the whole group, and a mismatch raises a
+//! `tidegate_replica::Alarm`. The node then asks a voter for per-account digests, and serves no
+//! decisions for accounts that differ. A read replica resyncs the group. A voter cannot, because
+//! its state must follow from its log, so it stays fenced until it is replaced.
 //!
-//! A reader also holds its state against what a voter has signed ([`Examined`]). In a group that never rests no account can be named, and
-//! none is fenced; a reader that started with a damaged store fetches such a group all the same.
+//! A read replica also checks its state against a hash signed by a voter ([`Examined`]). In a group
+//! that is never idle, no account can be singled out or fenced, but a replica that started with a
+//! corrupt store still resyncs it.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -17,6 +17,12 @@ use std::{
 
 use bytes::Bytes;
 use parking_lot::Mutex;
+use tidegate_cluster::{
+    Cluster, forks,
+    gossip::{Examined, Input, Verdict},
+    peers::CallError,
+    state_machine::generations,
+};
 use tidegate_model::Key;
 use tidegate_policy::AccountId;
 use tidegate_proto::peer::v1::{
@@ -24,99 +30,54 @@ use tidegate_proto::peer::v1::{
 };
 use tidegate_replica::{Clock, GroupId, NodeId, Origin, SetHash};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
-use tokio::sync::Notify;
 
-use crate::rollback_detection;
-use tidegate_cluster::{
-    cluster::Cluster, forks, gossip::Input, peers::CallError, state_machine::generations,
+use crate::{
+    error::ControllerError,
+    rollback_detection::{self, StoreCounters},
+    runner::{Controller, Requeue},
 };
 
-/// Stands behind the group in the name of its row.
+/// The suffix of the per-group key in the store.
 const NAME: &[u8] = b"fenced";
-/// How long a peer has to answer.
-const CALL_MAX: Duration = Duration::from_secs(10);
-/// Pause between two looks at a group in which something differed.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// Looks after which a group in which nothing is fenced is let alone: what differed did so in passing, or it is never at rest.
-const LOOKS_MAX: u32 = 40;
-/// Looks that a fetch has until it is begun anew.
-const FETCH_LOOKS: u32 = 20;
-/// A damaged reader fetches its group after this many looks that found a new position and could not compare.
-const RESTLESS_LOOKS: u32 = 6;
-/// How often the digests are taken until nothing was written meanwhile.
-const TRIES: u32 = 5;
+/// The timeout of a peer request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// The delay between passes while a group is under investigation.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Passes after which a group without fences is dropped: the mismatch was transient, or the group
+/// is never idle.
+const PASSES_MAX: u32 = 40;
+/// Passes after which a resync is restarted.
+const FETCH_PASSES: u32 = 20;
+/// A corrupt replica resyncs after this many passes in which the group was too busy to compare.
+const BUSY_PASSES_MAX: u32 = 6;
+/// Attempts to compute digests without a concurrent write.
+const DIGEST_ATTEMPTS: u32 = 5;
 
-/// Why two states could not be compared now.
+/// The reason why two states could not be compared.
 #[derive(Debug, thiserror::Error)]
-enum NotCompared {
+enum CompareError {
     #[error("the voter does not answer")]
     Call(#[from] CallError),
     #[error("the store can't be read or written")]
     Store(#[from] StoreError),
     #[error("they are at different positions")]
-    Elsewhere,
+    PositionMismatch,
 }
 
-/// How a reader's state of a group compares with the hash that a voter signed for its position.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Examined {
-    pub(crate) signer: NodeId,
-    pub verdict: Verdict,
-}
-
-/// Says if a reader's state has the signed hash, and since when it has not.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
-    /// The state has the signed hash.
-    Intact,
-    /// The hashes began to differ while this node ran. The signer may be the damaged one.
-    Differs,
-    /// The hashes have differed since this node read its store.
-    Damaged,
-}
-
-/// Groups in which this node's state differed from a voter's.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Suspicions {
-    of: Arc<Mutex<BTreeMap<GroupId, NodeId>>>,
-    examined: Arc<Mutex<BTreeMap<GroupId, Examined>>>,
-    told: Arc<Notify>,
-}
-
-impl Suspicions {
-    /// A voter's state of the group differs.
-    pub fn add(&self, group: GroupId, with: NodeId) {
-        self.of.lock().insert(group, with);
-        self.told.notify_one();
-    }
-
-    /// Stores the result of a group's check. `None`: the group could not be checked.
-    pub fn note(&self, group: GroupId, found: Option<Examined>) {
-        let mut examined = self.examined.lock();
-        let _before = match found {
-            Some(found) => examined.insert(group, found),
-            None => examined.remove(&group),
-        };
-    }
-
-    /// Gives the result of a group's last check.
-    pub fn examined(&self, group: GroupId) -> Option<Examined> {
-        self.examined.lock().get(&group).copied()
-    }
-}
-
-/// An account that is fenced here.
+/// An account that is fenced on this node.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Fenced {
+    /// The account ID.
     pub account: u64,
+    /// The account's Raft group.
     pub group: GroupId,
     /// The voter whose state differs.
     pub with: NodeId,
-    /// Whether it is being fetched anew.
+    /// Whether a resync is in progress.
     pub fetching: bool,
 }
 
-/// What is fenced here, and how much was mended since the start.
+/// The fenced accounts, and the number repaired since startup.
 #[derive(Debug, Default)]
 pub struct Fences {
     of: Mutex<BTreeMap<GroupId, Vec<Fenced>>>,
@@ -124,7 +85,7 @@ pub struct Fences {
 }
 
 impl Fences {
-    /// All that are fenced, and how many were mended since the start.
+    /// Returns the fenced accounts and the number repaired since startup.
     pub fn all(&self) -> (Vec<Fenced>, u64) {
         let all = self.of.lock().values().flatten().cloned().collect();
         (all, *self.mended.lock())
@@ -135,8 +96,8 @@ fn key(group: GroupId) -> Bytes {
     NodeStore::group_key(group, NAME)
 }
 
-/// The accounts of each group that were fenced when the node was stopped.
-pub fn read(store: &NodeStore) -> Result<BTreeMap<GroupId, BTreeSet<u64>>, StoreError> {
+/// Reads the persisted fences of each group.
+fn read(store: &NodeStore) -> Result<BTreeMap<GroupId, BTreeSet<u64>>, StoreError> {
     let (all, none) = (core::ops::Bound::Unbounded, core::ops::Bound::Unbounded);
     let mut fenced = BTreeMap::new();
     for (key, row) in store.engine().scan(Tree::Meta, all, none, usize::MAX)? {
@@ -166,9 +127,9 @@ async fn write(
 /// Digests by account.
 type Accounts = BTreeMap<u64, [u8; 32]>;
 
-/// The digest of each account of a group as the store has it, and the positions at which it does. What is no account's, as all of the
-/// directory, counts as account 0. `None`: it is never at rest.
-pub fn digests(cluster: &Cluster, group: GroupId) -> Result<Option<(Clock, Accounts)>, StoreError> {
+/// Returns the digest of each stored account of a group and the positions they belong to, or `None`
+/// if writes keep interfering. Records without an account count as account 0.
+fn digests(cluster: &Cluster, group: GroupId) -> Result<Option<(Clock, Accounts)>, StoreError> {
     let (past, present) =
         generations(group, &cluster.recoveries.ended(&cluster.views.load(), group));
     let origins: Vec<Origin> = past.into_iter().map(|(o, _)| o).chain([present]).collect();
@@ -176,19 +137,19 @@ pub fn digests(cluster: &Cluster, group: GroupId) -> Result<Option<(Clock, Accou
         let at = origins.iter().map(|origin| Ok((*origin, cluster.store.position(*origin)?)));
         at.collect()
     };
-    for _try in 0..TRIES {
+    for _try in 0..DIGEST_ATTEMPTS {
         let before = positions()?;
         let mut accounts: BTreeMap<u64, SetHash> = BTreeMap::new();
         for origin in &origins {
             for record in cluster.store.page(*origin, 0, usize::MAX)?.records {
-                // What is deleted everywhere makes no account.
+                // Tombstones alone do not make an account.
                 if record.value.is_some() {
                     let account = Key::account(&record.key).unwrap_or_default();
                     accounts.entry(account).or_insert_with(|| cluster.digests.empty()).add(&record);
                 }
             }
         }
-        // Whatever is written moves a position with it.
+        // Every write advances a position.
         if positions()? == before {
             let digests = accounts.into_iter().map(|(a, d)| (a, d.to_bytes())).collect();
             return Ok(Some((before, digests)));
@@ -197,8 +158,8 @@ pub fn digests(cluster: &Cluster, group: GroupId) -> Result<Option<(Clock, Accou
     Ok(None)
 }
 
-/// Answers a peer that compares.
-pub fn answer(
+/// Handles a peer's request for account digests.
+pub fn handle(
     cluster: &Cluster,
     request: AccountDigestsRequest,
 ) -> Result<AccountDigestsResponse, StoreError> {
@@ -219,28 +180,29 @@ pub fn answer(
     })
 }
 
-/// The accounts of which this node has another state than a voter, at the same positions.
+/// Returns the accounts whose state differs from a voter's at the same positions.
 async fn compare(
     cluster: &Cluster,
     group: GroupId,
     with: NodeId,
-) -> Result<BTreeSet<u64>, NotCompared> {
+) -> Result<BTreeSet<u64>, CompareError> {
     let request = AccountDigestsRequest { group: group.0 };
-    let theirs =
-        cluster.peers.call(with, CALL_MAX, |mut c| async move { c.account_digests(request).await });
+    let theirs = cluster
+        .peers
+        .call(with, REQUEST_TIMEOUT, |mut c| async move { c.account_digests(request).await });
     let theirs = theirs.await?;
     let at: Clock = theirs
         .positions
         .iter()
         .filter_map(|p| Some((Origin::from_bytes(&p.origin)?, p.sequence)))
         .collect();
-    let (here, ours) = digests(cluster, group)?.ok_or(NotCompared::Elsewhere)?;
+    let (here, ours) = digests(cluster, group)?.ok_or(CompareError::PositionMismatch)?;
     if here != at || at.is_empty() {
-        return Err(NotCompared::Elsewhere);
+        return Err(CompareError::PositionMismatch);
     }
     let theirs: BTreeMap<u64, Bytes> =
         theirs.accounts.into_iter().map(|a| (a.account, a.digest)).collect();
-    // A voter has no say about the accounts of other groups.
+    // A voter is not authoritative for the accounts of other groups.
     let view = cluster.views.load();
     let lives_there = |number: &&u64| {
         **number == 0
@@ -253,75 +215,91 @@ async fn compare(
     Ok(all.filter(differs).collect())
 }
 
-/// Looks into groups that differ, as long as the node lives.
-pub async fn run(cluster: Arc<Cluster>) {
-    let suspicions = cluster.gossip.suspicions.clone();
-    let mut watched: BTreeMap<GroupId, Watched> = BTreeMap::new();
-    loop {
-        if watched.is_empty() {
-            suspicions.told.notified().await;
+/// Investigates the Raft groups whose state differs from a voter's.
+pub(crate) struct ConsistencyCheck {
+    fences: Arc<Fences>,
+    counters: Arc<StoreCounters>,
+    watched: BTreeMap<GroupId, Watched>,
+}
+
+impl ConsistencyCheck {
+    pub(crate) fn new(fences: Arc<Fences>, counters: Arc<StoreCounters>) -> Self {
+        Self { fences, counters, watched: BTreeMap::new() }
+    }
+}
+
+impl Controller for ConsistencyCheck {
+    const NAME: &'static str = "consistency_check";
+
+    async fn triggered(&mut self, cluster: &Cluster) {
+        if self.watched.is_empty() {
+            cluster.gossip.suspicions.wait().await;
         }
-        tokio::time::sleep(LOOK_EVERY).await;
-        for (group, with) in core::mem::take(&mut *suspicions.of.lock()) {
-            watched.entry(group).or_insert(Watched::new(with)).with = with;
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        for (group, with) in cluster.gossip.suspicions.take() {
+            self.watched.entry(group).or_insert(Watched::new(with)).with = with;
         }
-        let mut over = Vec::new();
-        for (group, of) in &mut watched {
-            of.looks += 1;
-            match look(&cluster, *group, of).await {
-                Ok(true) => over.push(*group),
+        let mut finished = Vec::new();
+        for (group, of) in &mut self.watched {
+            of.passes += 1;
+            match check_group(cluster, &self.fences, &self.counters, *group, of).await {
+                Ok(true) => finished.push(*group),
                 Ok(false) => {}
                 Err(error) => {
                     tracing::info!(%group, with = %of.with, %error, "states could not be compared");
                 }
             }
-            let fences = cluster.fences.of.lock().contains_key(group);
-            if of.looks >= LOOKS_MAX && !fences && of.fetched.is_none() {
-                over.push(*group);
+            let is_fenced = self.fences.of.lock().contains_key(group);
+            if of.passes >= PASSES_MAX && !is_fenced && of.fetched.is_none() {
+                finished.push(*group);
             }
         }
-        watched.retain(|group, _| !over.contains(group));
+        self.watched.retain(|group, _| !finished.contains(group));
+        Ok(Requeue::NOW)
     }
 }
 
-/// A group in which something differed.
+/// A group under investigation.
 struct Watched {
     with: NodeId,
-    looks: u32,
-    /// The look at which it was begun to be fetched anew.
+    passes: u32,
+    /// The pass in which a resync started.
     fetched: Option<u32>,
-    /// This node's position at the last look that could not compare.
+    /// This node's position at the last pass that could not compare.
     position: u64,
-    /// Such looks at which it was damaged and had moved on, since the last comparison.
-    restless: u32,
+    /// Passes since the last comparison in which the replica was corrupt and its position advanced.
+    busy_passes: u32,
 }
 
 impl Watched {
     const fn new(with: NodeId) -> Self {
-        Self { with, looks: 0, fetched: None, position: 0, restless: 0 }
+        Self { with, passes: 0, fetched: None, position: 0, busy_passes: 0 }
     }
 
-    /// Has a reader fetch the group anew, unless that is under way. A group that was recovered can't be.
+    /// Starts a resync on a read replica, unless one is running. A recovered group cannot resync.
     async fn fetch(&mut self, cluster: &Cluster, group: GroupId) {
-        let fetching = self.fetched.is_some_and(|at| self.looks < at + FETCH_LOOKS);
+        let fetching = self.fetched.is_some_and(|at| self.passes < at + FETCH_PASSES);
         let one_generation = cluster.recoveries.ended(&cluster.views.load(), group).is_empty();
         if cluster.group(group).is_none() && !fetching && one_generation {
-            (self.fetched, self.restless) = (Some(self.looks), 0);
+            (self.fetched, self.busy_passes) = (Some(self.passes), 0);
             cluster.gossip.tell(Input::FetchAnew(group)).await;
         }
     }
 }
 
-/// Gives the accounts that differ. If the comparison fails, the signed hash decides: an intact reader has none,
-/// and a damaged one starts a fetch after [`RESTLESS_LOOKS`].
+/// Returns the accounts that differ. If the comparison fails, the signed hash decides: an intact
+/// replica has none, and a corrupt one resyncs after [`BUSY_PASSES_MAX`].
 async fn differing(
     cluster: &Cluster,
     group: GroupId,
     of: &mut Watched,
-) -> Result<BTreeSet<u64>, NotCompared> {
+) -> Result<BTreeSet<u64>, CompareError> {
     let error = match compare(cluster, group, of.with).await {
         Ok(differing) => {
-            of.restless = 0;
+            of.busy_passes = 0;
             return Ok(differing);
         }
         Err(error) => error,
@@ -332,12 +310,12 @@ async fn differing(
         {
             return Ok(BTreeSet::new());
         }
-        // Without a directory a node believes its settings: only a comparison may take that away.
+        // A node without a directory trusts its configured peers, so only a comparison may drop it.
         Some(Examined { verdict: Verdict::Damaged, .. }) if group != GroupId::DIRECTORY => {
-            // A node that hears nobody stands still, and keeps what it has.
+            // A partitioned node does not advance, and keeps its data.
             let position = cluster.store.position(cluster.origin(group))?;
-            of.restless += u32::from(core::mem::replace(&mut of.position, position) != position);
-            if of.restless >= RESTLESS_LOOKS {
+            of.busy_passes += u32::from(core::mem::replace(&mut of.position, position) != position);
+            if of.busy_passes >= BUSY_PASSES_MAX {
                 of.fetch(cluster, group).await;
             }
         }
@@ -346,16 +324,22 @@ async fn differing(
     Err(error)
 }
 
-/// Compares once; fences, mends or opens what differs. `true`: nothing differs.
-async fn look(cluster: &Cluster, group: GroupId, of: &mut Watched) -> Result<bool, NotCompared> {
-    // The voters may be the ones that have lost writes: then this copy must stay.
-    rollback_detection::ask_for_histories(cluster).await;
+/// Compares once and updates the fences. Returns true if nothing differs.
+async fn check_group(
+    cluster: &Cluster,
+    fences: &Fences,
+    counters: &StoreCounters,
+    group: GroupId,
+    of: &mut Watched,
+) -> Result<bool, CompareError> {
+    // The voters may be the ones that lost writes, in which case this copy must be kept.
+    rollback_detection::exchange_histories(cluster, counters).await;
     if forks::check(cluster, group).is_err() {
         return Ok(true);
     }
     let votes = cluster.group(group).is_some();
-    // Among voters whoever leads is right; it is known once it was asked.
-    let _position = cluster.read_index(group, CALL_MAX).await.ok();
+    // Among voters the leader is the reference. The read finds out which node that is.
+    let _position = cluster.read_index(group, REQUEST_TIMEOUT).await.ok();
     let leader = cluster.leaders.read().get(&group).copied();
     match leader {
         Some(leader) if leader == cluster.me => return Ok(true),
@@ -364,14 +348,14 @@ async fn look(cluster: &Cluster, group: GroupId, of: &mut Watched) -> Result<boo
     }
     let differing = differing(cluster, group, of).await?;
     let before: BTreeSet<u64> = {
-        let fences = cluster.fences.of.lock();
+        let fences = fences.of.lock();
         fences.get(&group).into_iter().flatten().map(|f| f.account).collect()
     };
     if before != differing {
         write(&cluster.store, group, &differing).await?;
         let mended = before.difference(&differing).count() as u64;
-        *cluster.fences.mended.lock() += mended;
-        fence(cluster, group, of.with, &differing, !votes);
+        *fences.mended.lock() += mended;
+        fence(cluster, fences, group, of.with, &differing, !votes);
         for account in differing.difference(&before) {
             cluster.metrics.alarms.inc();
             tracing::error!(%group, account = format!("{account:012}"), with = %of.with, votes, "this node's state of the account differs from a voter's: it decides nothing about the account");
@@ -385,16 +369,17 @@ async fn look(cluster: &Cluster, group: GroupId, of: &mut Watched) -> Result<boo
         return Ok(false);
     }
     if before.is_empty() && of.fetched.is_some() {
-        // Nobody knows how many accounts differed. One did at least.
-        *cluster.fences.mended.lock() += 1;
+        // The number of accounts that differed is unknown, but at least one did.
+        *fences.mended.lock() += 1;
         tracing::warn!(%group, "the group was fetched anew, and is as the voters have it");
     }
     Ok(true)
 }
 
-/// Fences these accounts of a group and no others.
+/// Replaces the fenced accounts of a group.
 fn fence(
     cluster: &Cluster,
+    fences: &Fences,
     group: GroupId,
     with: NodeId,
     accounts: &BTreeSet<u64>,
@@ -402,7 +387,7 @@ fn fence(
 ) {
     let fenced = |account: &u64| Fenced { account: *account, group, with, fetching };
     let all: BTreeSet<(GroupId, u64)> = {
-        let mut of = cluster.fences.of.lock();
+        let mut of = fences.of.lock();
         if accounts.is_empty() {
             of.remove(&group);
         } else {
@@ -413,8 +398,8 @@ fn fence(
     cluster.views.publish(|view| view.fenced = all.into_iter().collect());
 }
 
-/// Fences what was fenced when the node was stopped.
-pub fn reopen(cluster: &Cluster) -> Result<(), StoreError> {
+/// Restores the fences from before the restart.
+pub fn restore_fences(cluster: &Cluster, fences: &Fences) -> Result<(), StoreError> {
     let fenced = read(&cluster.store)?;
     for (group, accounts) in &fenced {
         let view = cluster.views.load();
@@ -423,7 +408,7 @@ pub fn reopen(cluster: &Cluster) -> Result<(), StoreError> {
         if let Some(with) = with {
             cluster.gossip.suspicions.add(*group, NodeId(with));
         }
-        fence(cluster, *group, NodeId(with.unwrap_or_default()), accounts, true);
+        fence(cluster, fences, *group, NodeId(with.unwrap_or_default()), accounts, true);
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
-//! What secrets are sealed under, and sealing anew what is sealed under another key.
+//! Re-encrypts stored secrets after the sealing key changes.
 //!
-//! A sealing key is used once every voter has named it as one of its own, so that whoever leads can open what another has sealed. From then
-//! on whoever leads a group goes through its secrets, and seals anew what stands under another key; what was changed meanwhile stays as it
-//! is. A key under which nothing stands any more may be taken away.
+//! A sealing key is used once every voter has announced it, so that any leader can decrypt what
+//! another encrypted. Each leader then re-encrypts its group's secrets, skipping those that change
+//! concurrently. A key that no secret uses can be removed.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -11,6 +11,7 @@ use std::{
 };
 
 use tidegate_authn::{SEALING_KEYS_MAX, sealed_under};
+use tidegate_cluster::{Cluster, sealing::voters};
 use tidegate_model::{
     AccountState, CallerRef, Command, Envelope, GroupState,
     command::caller_kind,
@@ -19,43 +20,25 @@ use tidegate_model::{
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError, View};
 
-use tidegate_cluster::cluster::Cluster;
+use crate::{
+    error::ControllerError,
+    runner::{Controller, Requeue},
+};
 
-/// How often a leader looks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
-/// How long a leader rests after a pass in which nothing was left to do, and after another.
+/// The delay between passes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The delay after a full scan that found nothing to do, and after any other.
 const REST: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(10));
-/// How long one step may take before the leader looks again.
-const STEP_MAX: Duration = Duration::from_secs(5);
-/// Accounts that are looked through at once.
+/// The timeout of one proposal.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Accounts scanned per pass.
 const ACCOUNTS_AT_ONCE: usize = 10_000;
-/// Secrets of one account that are sealed anew in one step, and at most at once.
+/// Secrets re-encrypted per proposal, and per pass.
 const SECRETS_AT_ONCE: (usize, usize) = (64, 512);
 
 const _: () = assert!(SEALING_KEYS_MAX <= tidegate_model::secrets::SEALING_KEYS_MAX);
 
-/// The newest of `mine` that all others hold, too; `None` where somebody holds none of them.
-fn common(mine: &[u32], others: &[&[u32]]) -> Option<u32> {
-    mine.iter().copied().find(|key| others.iter().all(|held| held.contains(key)))
-}
-
-fn voters(view: &View) -> BTreeSet<u64> {
-    view.directory
-        .placements()
-        .flat_map(|p| p.speakers().filter(|n| !view.directory.is_distrusted(*n)))
-        .collect()
-}
-
-/// The key that new secrets are sealed under.
-pub(crate) fn key_in_use(cluster: &Cluster, view: &View) -> Option<u32> {
-    let mine: Vec<u32> = cluster.cluster_key.sealing_keys().collect();
-    let voters = voters(view);
-    let held =
-        |n: &u64| view.directory.node(*n).map(|node| &*node.sealing_keys).unwrap_or_default();
-    common(&mine, &voters.iter().map(held).collect::<Vec<_>>())
-}
-
-/// The accounts that a group has whole: not what is left of one that was moved, or is not there yet.
+/// Returns a group's complete accounts, without those that are partly migrated.
 fn served(state: &GroupState) -> impl Iterator<Item = &Arc<AccountState>> {
     state.accounts().filter(|account| state.account(account.id()).is_some())
 }
@@ -72,30 +55,11 @@ pub fn uses(view: &View) -> BTreeMap<Option<u32>, u64> {
     uses
 }
 
-impl Cluster {
-    /// Seals a secret for `owner`.
-    pub fn seal_secret(&self, owner: &str, plain: &[u8]) -> Result<Vec<u8>, ServiceError> {
-        self.seal_under(owner, plain, key_in_use(self, &self.views.load()))
-    }
-
-    fn seal_under(
-        &self,
-        owner: &str,
-        plain: &[u8],
-        key: Option<u32>,
-    ) -> Result<Vec<u8>, ServiceError> {
-        let mut nonce = [0; 12];
-        self.platform.entropy(&mut nonce);
-        let sealed = self.cluster_key.seal_secret(owner, plain, nonce, key);
-        sealed.map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))
-    }
-}
-
-/// How far a leader has come with the secrets of a group.
+/// The progress of a scan of one group's secrets.
 #[derive(Debug, Default)]
 struct Pass {
     key: u32,
-    /// The account that was looked at last.
+    /// The last account that was scanned.
     after: u64,
     sealed: u64,
     lost: u64,
@@ -103,34 +67,43 @@ struct Pass {
     rest_until: Duration,
 }
 
-/// Seals anew what is sealed under another key, and says what is missing, as long as the node lives.
-pub async fn run(cluster: Arc<Cluster>) {
-    let mut passes: BTreeMap<GroupId, Pass> = BTreeMap::new();
-    let mut missed: BTreeSet<u32> = BTreeSet::new();
-    loop {
-        tokio::time::sleep(LOOK_EVERY).await;
+/// Re-encrypts secrets under the current sealing key, and warns about missing keys.
+#[derive(Default)]
+pub(crate) struct KeyRotation {
+    passes: BTreeMap<GroupId, Pass>,
+    /// The missing keys that were already reported.
+    missing: BTreeSet<u32>,
+}
+
+impl Controller for KeyRotation {
+    const NAME: &'static str = "key_rotation";
+    const INITIAL_DELAY: Duration = POLL_INTERVAL;
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
-        warn_of_missing(&cluster, &view, &mut missed);
-        let Some(key) = key_in_use(&cluster, &view) else { continue };
+        warn_of_missing(cluster, &view, &mut self.missing);
+        let Some(key) = cluster.key_in_use(&view) else {
+            return Ok(Requeue::After(POLL_INTERVAL));
+        };
         for (number, state) in &view.groups {
             let group = GroupId(*number);
-            let leads = cluster.group(group).is_some_and(|handle| handle.is_leading());
-            if !leads {
-                passes.remove(&group);
+            if !cluster.group(group).is_some_and(|handle| handle.is_leading()) {
+                self.passes.remove(&group);
                 continue;
             }
-            let pass = passes.entry(group).or_default();
+            let pass = self.passes.entry(group).or_default();
             if pass.key != key {
                 *pass = Pass { key, ..Pass::default() };
             }
-            if let Err(error) = look(&cluster, group, state, pass).await {
+            if let Err(error) = scan(cluster, group, state, pass).await {
                 tracing::debug!(%error, %group, "secrets are sealed anew later");
             }
         }
+        Ok(Requeue::After(POLL_INTERVAL))
     }
 }
 
-/// Says once of each key that another voter would seal with and this one, which votes too, does not hold.
+/// On a voter, warns once about each sealing key that another voter prefers and this one lacks.
 fn warn_of_missing(cluster: &Cluster, view: &View, missed: &mut BTreeSet<u32>) {
     let voters = voters(view);
     if !voters.contains(&cluster.me.0) {
@@ -147,8 +120,8 @@ fn warn_of_missing(cluster: &Cluster, view: &View, missed: &mut BTreeSet<u32>) {
     }
 }
 
-/// Looks through some accounts of a group.
-async fn look(
+/// Scans the next batch of a group's accounts.
+async fn scan(
     cluster: &Cluster,
     group: GroupId,
     state: &GroupState,
@@ -166,7 +139,7 @@ async fn look(
             return Ok(());
         }
         seen += 1;
-        sealed += seal_anew(cluster, group, account, pass).await?;
+        sealed += reseal(cluster, group, account, pass).await?;
         pass.after = account.id().as_u64();
     }
     let key = format!("{:08x}", pass.key);
@@ -181,8 +154,8 @@ async fn look(
     Ok(())
 }
 
-/// Seals anew what of an account stands under another key. Gives how many secrets that was.
-async fn seal_anew(
+/// Re-encrypts an account's secrets that use another key. Returns how many there were.
+async fn reseal(
     cluster: &Cluster,
     group: GroupId,
     account: &AccountState,
@@ -214,13 +187,13 @@ async fn seal_anew(
             command: Some(Command::Reseal(Reseal { secrets })),
             ..Envelope::default()
         };
-        match cluster.propose(group, &envelope, STEP_MAX).await {
+        match cluster.propose(group, &envelope, STEP_TIMEOUT).await {
             Ok(_) => pass.sealed += done,
-            // The group itself can do nothing now.
+            // The whole group is unavailable.
             Err(e) if matches!(e.reason, Reason::NoQuorum | Reason::UnknownOutcome) => {
                 return Err(e);
             }
-            // The account is being moved or erased: others do not wait for it.
+            // The account is being migrated or erased, which must not block the others.
             Err(error) => {
                 tracing::debug!(%error, account = %account.id(), "its secrets are sealed anew later");
                 pass.put_off += 1;
@@ -228,22 +201,4 @@ async fn seal_anew(
         }
     }
     Ok(stale.len())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_newest_key_that_everybody_holds_is_used() {
-        assert_eq!(common(&[2, 1], &[&[2, 1], &[1, 2]]), Some(2));
-        assert_eq!(common(&[2, 1], &[&[2, 1], &[1]]), Some(1), "not before each holds it");
-        assert_eq!(
-            common(&[2, 1], &[&[2, 1], &[]]),
-            None,
-            "somebody holds none, or has not said so"
-        );
-        assert_eq!(common(&[2], &[&[1]]), None);
-        assert_eq!(common(&[], &[&[]]), None);
-    }
 }

@@ -1,14 +1,36 @@
-//! TODO
+//! Background reconcilers that keep a node and its Raft groups in line with the directory.
+//!
+//! Each one implements [`Controller`]: a single pass that compares the desired state with the
+//! actual state, acts, and says when it wants to run again. [`runner::run`] does the waiting,
+//! backs off after errors and exports metrics. [`Controllers::tasks`] lists all of them.
+//!
+//! Invariants:
+//! - A pass is idempotent. A node may stop in the middle of one, and another leader may resume it.
+//! - A controller owns its state. The little that request handlers also need is in [`Controllers`].
+//! - Controllers change replicated state only by proposing commands.
+//!
+//! [`backup`] and [`recovery`] are started by an operator rather than by the runner.
 
-pub mod account_migration;
+mod account_migration;
+pub mod admissions;
 pub mod backup;
 pub mod bootstrap;
-pub mod cert_expiry;
+mod cert_expiry;
 pub mod consistency_check;
+mod error;
+#[cfg(test)]
+mod golden;
+mod key_registration;
 pub mod key_rotation;
 pub mod membership;
-pub mod quarantine_import;
+mod quarantine_import;
 pub mod recovery;
+mod registry;
 pub mod rollback_detection;
+pub mod runner;
 pub mod topology;
 pub mod upgrade;
+
+pub use error::ControllerError;
+pub use registry::{ControllerTask, Controllers};
+pub use runner::{Controller, Requeue};

@@ -1,7 +1,9 @@
-//! Leaders take what nodes wrote about an account into its group's own order: from there on its writes are refused at apply, too.
+//! Commits quarantines from node-local logs to the account's Raft group, so that the state machine
+//! also rejects writes by quarantined principals.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use tidegate_cluster::Cluster;
 use tidegate_model::{
     CallerRef, Command, Envelope,
     command::{ImportRegion, caller_kind},
@@ -9,48 +11,57 @@ use tidegate_model::{
 use tidegate_policy::AccountId;
 use tidegate_service::judge;
 
-use tidegate_cluster::cluster::Cluster;
+use crate::{
+    error::ControllerError,
+    runner::{Controller, Requeue},
+};
 
-/// How often a leader looks, beside every change of its view.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// A leader looks this often for imports of distrusted nodes.
-const WITHDRAW_EVERY: Duration = Duration::from_secs(2);
-/// How long it rests between two looks: a view that changes all the time is not looked through each time.
-const PAUSE: Duration = Duration::from_millis(20);
-/// How long one import may take.
-const STEP_MAX: Duration = Duration::from_secs(5);
-/// Quarantines of one import: far below what an entry may hold.
-const AT_ONCE: usize = 50;
+/// The longest wait for a view change.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// How often a leader scans all accounts for imports from revoked nodes.
+const FULL_SCAN_INTERVAL: Duration = Duration::from_secs(2);
+/// The minimum delay between passes.
+const DEBOUNCE: Duration = Duration::from_millis(20);
+/// The timeout of one import.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+/// Quarantines per import, far below the entry size limit.
+const BATCH_SIZE: usize = 50;
 
-/// Imports, as long as the node lives.
-pub async fn run(cluster: Arc<Cluster>) {
-    let mut changes = cluster.views.changes();
-    let mut due = Duration::ZERO;
-    loop {
+/// Imports quarantines into the Raft groups that this node leads.
+#[derive(Default)]
+pub(crate) struct QuarantineImport {
+    /// The monotonic time of the next scan of all accounts.
+    next_full_scan: Duration,
+}
+
+impl Controller for QuarantineImport {
+    const NAME: &'static str = "quarantine_import";
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let now = cluster.platform.monotonic();
-        let imports = commands(&cluster, now >= due);
-        if now >= due && imports.is_empty() {
-            due = now + WITHDRAW_EVERY;
-        }
-        let proposed = imports.iter().map(|envelope| propose(&cluster, envelope));
-        futures::future::join_all(proposed).await;
+        let full_scan = now >= self.next_full_scan;
+        let imports = commands(cluster, full_scan);
         if imports.is_empty() {
-            let _woken = tokio::time::timeout(LOOK_EVERY, changes.changed()).await.is_ok();
+            if full_scan {
+                self.next_full_scan = now + FULL_SCAN_INTERVAL;
+            }
+            return Ok(Requeue::OnViewChange { at_most: POLL_INTERVAL, debounce: DEBOUNCE });
         }
-        tokio::time::sleep(PAUSE).await;
+        futures::future::join_all(imports.iter().map(|envelope| propose(cluster, envelope))).await;
+        Ok(Requeue::After(DEBOUNCE))
     }
 }
 
-/// One import for each account of which something is missing, in the groups that this node leads.
-/// `everywhere`: also in accounts of which only imports of a distrusted node may be left.
-fn commands(cluster: &Cluster, everywhere: bool) -> Vec<Envelope> {
+/// Returns one import for each account that lacks something, in the groups that this node leads.
+/// `full_scan` includes accounts that may only have imports from a revoked node left.
+fn commands(cluster: &Cluster, full_scan: bool) -> Vec<Envelope> {
     let view = cluster.views.load();
     let now = cluster.platform.wall().0;
     let import = |number: u64| {
         let account = AccountId::from_u64(number).ok()?;
         let leads = cluster.group(view.group_of(account).ok()?).is_some_and(|g| g.is_leading());
         let state = leads.then(|| view.account(account).ok()).flatten()?;
-        let missing = state.to_import(&view.region, now, AT_ONCE, &judge(&view, state))?;
+        let missing = state.to_import(&view.region, now, BATCH_SIZE, &judge(&view, state))?;
         if missing == ImportRegion::default() {
             return None;
         }
@@ -64,23 +75,24 @@ fn commands(cluster: &Cluster, everywhere: bool) -> Vec<Envelope> {
         })
     };
     let mut accounts = view.region.accounts();
-    if everywhere && view.directory.has_distrusted() {
+    if full_scan && view.directory.has_distrusted() {
         accounts.extend(view.directory.accounts().map(|place| place.account));
     }
     accounts.into_iter().filter_map(import).collect()
 }
 
-/// Proposes an import at this node alone, and waits until its view has it: else the same would be proposed again.
+/// Proposes an import locally and waits until the view has it, to avoid proposing it again.
 async fn propose(cluster: &Cluster, envelope: &Envelope) {
     let imported = async {
         let account = AccountId::from_u64(envelope.account).ok()?;
         let group = cluster.views.load().group_of(account).ok()?;
-        let (index, _) = cluster.propose_here(group, envelope.to_bytes(), STEP_MAX).await.ok()?;
+        let (index, _) =
+            cluster.propose_here(group, envelope.to_bytes(), STEP_TIMEOUT).await.ok()?;
         let positions = [(cluster.origin(group), index)].into_iter().collect();
-        cluster.views.covering(&positions, STEP_MAX).await
+        cluster.views.covering(&positions, STEP_TIMEOUT).await
     };
     if imported.await.is_none() {
         tracing::debug!(account = envelope.account, "an import has to be tried again");
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -1,13 +1,13 @@
-//! Nodes remember how far the stores of the others were.
+//! Detects a store that was restored from an old copy, and two nodes that share an ID.
 //!
-//! A voter's store that was put back from an older copy has forgotten what its node confirmed. The store
-//! itself can't tell. So each node counts while its store changes, writes the count down, and then tells it
-//! to all others, with its signature. A node that starts asks them. If they remember a higher count, its
-//! store is an older copy, and its node votes in nothing until the groups have taken it out and in again: see
-//! [`crate::membership::voter_admission`]. If the count goes on while it asks, another node runs under its number.
+//! A restored voter has forgotten what it acknowledged, and cannot tell by itself. So each node
+//! increments a durable counter while its store changes, and announces it in a signed mark. A
+//! starting node queries its peers. If they remember a higher count, it does not vote until it is
+//! readmitted ([`crate::membership::voter_admission`]). If the marks keep advancing in the
+//! meantime, another node is running with its ID.
 //!
-//! Only a node's own signature counts, or the word of a voter of the directory: no read replica can
-//! make a node doubt its store.
+//! Only the node's own signature or a directory voter's assertion counts, so a read replica cannot
+//! make a node distrust its store.
 
 use std::{
     collections::BTreeMap,
@@ -21,77 +21,80 @@ use std::{
 use futures::future::join_all;
 use parking_lot::Mutex;
 use prost::Message;
+use tidegate_cluster::{Cluster, NodeStatus, forks};
 use tidegate_proto::peer::v1::{RememberRequest, RememberResponse, SignedHistory, StoreMark};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::{Batch, NodeStore, StoreError, Tree};
+use tokio::task::JoinSet;
 
-use tidegate_cluster::{
-    cluster::{Cluster, NodeStatus},
-    forks,
+use crate::{
+    admissions::Admissions,
+    error::ControllerError,
+    runner::{Controller, Requeue},
 };
-use tidegate_net::platform::Platform;
 
-/// The name of the row in the store.
+/// The key of the row in the store.
 const NAME: &str = "marks";
-/// How often a node tells its mark.
-const EVERY: Duration = Duration::from_secs(1);
-/// How often it looks if its store has changed.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
-/// How long a peer has to answer.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
-/// How long a node that stops waits until the others know.
-const END_MAX: Duration = Duration::from_millis(300);
-/// A mark of that age may be of a node that still runs, in milliseconds.
+/// How often a node announces its mark.
+const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
+/// How often a node checks whether its store has changed.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The timeout of a peer request.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
+/// How long a stopping node waits for its final announcement.
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_millis(300);
+/// A mark younger than this, in milliseconds, may be from a node that is still running.
 const RECENT_MAX: u64 = 5_000;
-/// Within this time a node that runs tells its mark again.
-const AGAIN_WITHIN: Duration = Duration::from_millis(1_500);
-/// A store that was admitted anew counts on so far behind its old marks that it also passes those
-/// which only an absent node remembers.
+/// A running node announces a new mark within this time.
+const LIVENESS_WINDOW: Duration = Duration::from_millis(1_500);
+/// A readmitted store skips this far ahead, to also pass marks that only an offline node knows.
 const ADMISSION_STEP: u64 = 1 << 32;
-/// Nodes that are remembered: the row has at most some 64 KiB.
+/// The limit on remembered nodes, which keeps the row at about 64 KiB.
 const NODES_MAX: usize = 448;
 
-/// The marks as the store keeps them.
+/// The persisted counters.
 #[derive(Clone, PartialEq, Message)]
-pub struct Remembered {
-    /// How far this store is.
+pub(crate) struct Remembered {
+    /// This store's counter.
     #[prost(uint64, tag = "1")]
-    pub count: u64,
+    count: u64,
     /// The newest mark of each other node.
     #[prost(message, repeated, tag = "2")]
-    pub others: Vec<StoreMark>,
+    others: Vec<StoreMark>,
 }
 
-/// Puts the later of two marks last.
+/// Orders marks from oldest to newest.
 fn order(mark: &StoreMark) -> (u64, u64) {
     (mark.count, mark.time)
 }
 
-/// True if the store of `mark` has never written `known`. Its count alone does not tell: a copy
-/// that runs for long enough counts past the original.
+/// Returns true if the store of `mark` never wrote `known`. The count alone is not enough: a copy
+/// that runs long enough overtakes the original.
 fn has_forgotten(mark: &StoreMark, known: &StoreMark) -> bool {
     known.run != mark.run && known.count > mark.began
 }
 
-/// The marks of this node and of the others.
+/// The store counters of this node and its peers.
 #[derive(Debug)]
-pub struct Marks {
+pub struct StoreCounters {
     store: NodeStore,
-    /// Names this run.
+    admissions: Arc<Admissions>,
+    /// A random ID of this process's run.
     run: u64,
-    /// Its start, in milliseconds since the Unix epoch.
+    /// The start of this run, in milliseconds since the Unix epoch.
     started: u64,
     count: AtomicU64,
     /// The count that this run began with.
     began: AtomicU64,
-    /// The monotonic time at which each node last told a mark.
+    /// The monotonic time at which each node last announced a mark.
     heard: Mutex<BTreeMap<u64, Duration>>,
     others: Mutex<BTreeMap<u64, StoreMark>>,
 }
 
-impl Marks {
-    /// Reads those of a store.
-    pub fn open(store: &NodeStore, platform: &dyn Platform) -> Result<Self, StoreError> {
+impl StoreCounters {
+    /// Loads the counters from the store.
+    pub(crate) fn open(cluster: &Cluster, admissions: Arc<Admissions>) -> Result<Self, StoreError> {
+        let (store, platform) = (&cluster.store, &cluster.platform);
         let known = store.fact(NAME)?.map(Remembered::decode).transpose();
         let known = known.map_err(|e| StoreError::Corrupt(format!("the marks: {e}")))?;
         let Remembered { count, others } = known.unwrap_or_default();
@@ -99,6 +102,7 @@ impl Marks {
         platform.entropy(&mut run);
         Ok(Self {
             store: store.clone(),
+            admissions,
             run: u64::from_le_bytes(run),
             started: platform.real_wall().0,
             count: AtomicU64::new(count),
@@ -112,7 +116,7 @@ impl Marks {
         self.count.load(Ordering::Acquire)
     }
 
-    /// Makes a count durable, together with what is remembered of nodes that are still `known`.
+    /// Persists a count, along with the marks of the nodes that are still `known`.
     async fn write(
         &self,
         mut batch: Batch,
@@ -131,14 +135,18 @@ impl Marks {
     }
 }
 
-/// Answers a node, and remembers its mark and its histories.
-pub fn answer(cluster: &Cluster, request: RememberRequest) -> RememberResponse {
+/// Records a peer's mark and histories, and returns its previous mark.
+pub fn handle(
+    cluster: &Cluster,
+    counters: &StoreCounters,
+    request: RememberRequest,
+) -> RememberResponse {
     let said = request.mark.filter(|m| m.node == request.node && cluster.attestation.has_signed(m));
     let now = cluster.platform.monotonic();
-    let (mut others, mut heard) = (cluster.marks.others.lock(), cluster.marks.heard.lock());
+    let (mut others, mut heard) = (counters.others.lock(), counters.heard.lock());
     let known = others.get(&request.node).cloned();
     // The connected node keeps its number, so that a drill does not stop production.
-    let runs = heard.get(&request.node).is_some_and(|at| now.saturating_sub(*at) < AGAIN_WITHIN);
+    let runs = heard.get(&request.node).is_some_and(|at| now.saturating_sub(*at) < LIVENESS_WINDOW);
     let is_twin =
         |mark: &StoreMark| runs && known.as_ref().is_some_and(|k| k.run != mark.run && !k.ends);
     let said = said.filter(|mark| !is_twin(mark));
@@ -162,16 +170,16 @@ pub fn answer(cluster: &Cluster, request: RememberRequest) -> RememberResponse {
     RememberResponse { newest: known, histories: forks::evidence(cluster, next.is_none()) }
 }
 
-/// The answers of all other nodes.
-struct Answers {
+/// The combined responses of all peers.
+struct Responses {
     /// The newest mark of an earlier run of this node, or of another node under its number.
     newest: Option<StoreMark>,
-    /// True if at least half of those that answered remember this run.
+    /// True if at least half of the responding peers remember this run.
     is_connected: bool,
     histories: Vec<Vec<SignedHistory>>,
 }
 
-impl Answers {
+impl Responses {
     fn hear(&self, cluster: &Cluster) {
         for histories in &self.histories {
             forks::hear(cluster, histories);
@@ -179,8 +187,13 @@ impl Answers {
     }
 }
 
-/// Asks all others what they remember. With a `mark` it also tells them this node's histories.
-async fn ask(cluster: &Cluster, mark: Option<StoreMark>, within: Duration) -> Answers {
+/// Queries all peers. With a `mark`, also sends it and this node's histories.
+async fn exchange(
+    cluster: &Cluster,
+    counters: &StoreCounters,
+    mark: Option<StoreMark>,
+    within: Duration,
+) -> Responses {
     let mut histories = Vec::new();
     if mark.is_some() {
         histories = forks::testify(cluster);
@@ -196,23 +209,20 @@ async fn ask(cluster: &Cluster, mark: Option<StoreMark>, within: Duration) -> An
         peers.iter().zip(join_all(asked).await).filter_map(|(peer, a)| Some((*peer, a.ok()?)));
     let (marks, histories): (Vec<_>, Vec<_>) = answers
         .map(|(peer, a)| {
-            (
-                a.newest.filter(|m| m.run == cluster.marks.run || is_own(cluster, peer, m)),
-                a.histories,
-            )
+            (a.newest.filter(|m| m.run == counters.run || is_own(cluster, peer, m)), a.histories)
         })
         .unzip();
     let (present, earlier): (Vec<_>, Vec<_>) =
-        marks.into_iter().flatten().partition(|m| m.run == cluster.marks.run);
-    Answers {
+        marks.into_iter().flatten().partition(|m| m.run == counters.run);
+    Responses {
         is_connected: 2 * present.len() >= histories.len(),
         newest: earlier.into_iter().max_by_key(order),
         histories,
     }
 }
 
-/// True if a store under this node's number has made a mark that `peer` remembers. A copy does not
-/// know the keys of later stores; voters of the directory do, and vouch for all keys anyway.
+/// Returns true if a store with this node's ID made the mark that `peer` reports. An old copy does
+/// not know the keys of later stores; directory voters do, and attest all keys anyway.
 fn is_own(cluster: &Cluster, peer: NodeId, mark: &StoreMark) -> bool {
     let view = cluster.views.load();
     let vouches =
@@ -221,137 +231,180 @@ fn is_own(cluster: &Cluster, peer: NodeId, mark: &StoreMark) -> bool {
 }
 
 /// Compares the histories that this node knows with those of all others, now.
-pub(crate) async fn ask_for_histories(cluster: &Cluster) {
-    ask(cluster, None, ANSWER_MAX).await.hear(cluster);
+pub(crate) async fn exchange_histories(cluster: &Cluster, counters: &StoreCounters) {
+    exchange(cluster, counters, None, RESPONSE_TIMEOUT).await.hear(cluster);
 }
 
-/// The answer to a node that asks about its own store.
+/// The result of checking this node's store against its peers' marks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Found {
-    /// Nobody remembers more of this store than it has.
-    Newest,
-    /// It is an older copy.
-    Older,
-    /// Another node runs under the same number.
-    Runs,
+pub(crate) enum StoreCheck {
+    /// No peer remembers a higher count.
+    Current,
+    /// The store is an old copy.
+    RolledBack,
+    /// Another node is running with the same ID.
+    DuplicateNode,
 }
 
 /// Waits for a later mark of the same run.
-async fn again(cluster: &Cluster, last: &StoreMark) -> Option<StoreMark> {
-    tokio::time::sleep(AGAIN_WITHIN).await;
-    let newest = ask(cluster, None, ANSWER_MAX).await.newest?;
+async fn next_mark(
+    cluster: &Cluster,
+    counters: &StoreCounters,
+    last: &StoreMark,
+) -> Option<StoreMark> {
+    tokio::time::sleep(LIVENESS_WINDOW).await;
+    let newest = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await.newest?;
     (newest.run == last.run && newest.time > last.time).then_some(newest)
 }
 
-/// Asks the others how far this node's store was, and which histories they know.
-pub(crate) async fn compare(cluster: &Cluster) -> Found {
-    let answers = ask(cluster, None, ANSWER_MAX).await;
+/// Checks this node's store against the marks and histories that its peers remember.
+pub(crate) async fn check_store(cluster: &Cluster, counters: &StoreCounters) -> StoreCheck {
+    let answers = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await;
     if let Some(first) = answers.newest.as_ref().filter(|first| !first.ends)
         && cluster.platform.real_wall().0.abs_diff(first.time) < RECENT_MAX
-        && let Some(second) = again(cluster, first).await
-        // A mark of this store's last run may have been on its way when that was cut short.
-        && again(cluster, &second).await.is_some()
+        && let Some(second) = next_mark(cluster, counters, first).await
+        // A mark from this store's previous run may have been in flight when it crashed.
+        && next_mark(cluster, counters, &second).await.is_some()
     {
-        return Found::Runs;
+        return StoreCheck::DuplicateNode;
     }
     forks::testify(cluster);
     answers.hear(cluster);
-    let is_older = answers.newest.is_some_and(|newest| newest.count > cluster.marks.count());
-    if is_older && !forks::holds_a_branch(cluster) { Found::Older } else { Found::Newest }
+    let is_older = answers.newest.is_some_and(|newest| newest.count > counters.count());
+    if is_older && !forks::holds_a_branch(cluster) {
+        StoreCheck::RolledBack
+    } else {
+        StoreCheck::Current
+    }
 }
 
-/// Lets the store count on from what the others remember: nothing of what was forgotten counts any more.
-pub(crate) async fn go_on(cluster: &Cluster) -> Result<(), StoreError> {
-    let newest = ask(cluster, None, ANSWER_MAX).await.newest;
-    let count = cluster.marks.count().max(newest.map_or(0, |mark| mark.count));
+/// Advances the counter past every mark that peers remember, which supersedes those marks.
+pub(crate) async fn skip_ahead(
+    cluster: &Cluster,
+    counters: &StoreCounters,
+) -> Result<(), StoreError> {
+    let newest = exchange(cluster, counters, None, RESPONSE_TIMEOUT).await.newest;
+    let count = counters.count().max(newest.map_or(0, |mark| mark.count));
     let count = count.saturating_add(ADMISSION_STEP);
-    cluster.marks.write(Batch::default(), count, |_| true).await?;
-    cluster.marks.began.fetch_max(count, Ordering::AcqRel);
+    counters.write(Batch::default(), count, |_| true).await?;
+    counters.began.fetch_max(count, Ordering::AcqRel);
     Ok(())
 }
 
-fn mark(cluster: &Cluster, ends: bool) -> Option<StoreMark> {
+fn own_mark(cluster: &Cluster, counters: &StoreCounters, ends: bool) -> Option<StoreMark> {
     cluster.attestation.sign_mark(&StoreMark {
         node: cluster.me.0,
-        count: cluster.marks.count(),
-        run: cluster.marks.run,
+        count: counters.count(),
+        run: counters.run,
         time: cluster.platform.real_wall().0,
-        began: cluster.marks.began.load(Ordering::Acquire),
+        began: counters.began.load(Ordering::Acquire),
         ends,
         ..StoreMark::default()
     })
 }
 
-/// Tells the mark to all others. One of them may know a later one.
-async fn tell(cluster: Arc<Cluster>) {
-    let Some(mark) = mark(&cluster, false) else { return };
-    let answers = ask(&cluster, Some(mark.clone()), ANSWER_MAX).await;
-    answers.hear(&cluster);
-    forks::test_leaders(&cluster).await;
-    let began = cluster.marks.began.load(Ordering::Acquire);
+/// Announces the mark to all peers, and reacts if one of them knows a later one.
+async fn announce(cluster: &Cluster, counters: &StoreCounters) {
+    let Some(mark) = own_mark(cluster, counters, false) else { return };
+    let answers = exchange(cluster, counters, Some(mark.clone()), RESPONSE_TIMEOUT).await;
+    answers.hear(cluster);
+    forks::test_leaders(cluster).await;
+    let began = counters.began.load(Ordering::Acquire);
     let mark = StoreMark { began, ..mark };
     let Some(known) = answers.newest.filter(|known| has_forgotten(&mark, known)) else { return };
-    if known.time > cluster.marks.started.saturating_add(RECENT_MAX) {
-        // Two nodes have run under this number at once. The one that the others don't know starts
-        // again, and ends there if the first still runs.
+    if known.time > counters.started.saturating_add(RECENT_MAX) {
+        // Two nodes have run with this ID at once. The one that the peers do not know restarts, and
+        // fails to start if the other is still running.
         if !answers.is_connected {
             cluster.status.send_replace(NodeStatus::Void);
         }
         return;
     }
-    if forks::holds_a_branch(&cluster) {
+    if forks::holds_a_branch(cluster) {
         // The operator may choose this store's history.
-        let _tried_again_with_the_next_mark = go_on(&cluster).await;
+        let _tried_again_with_the_next_mark = skip_ahead(cluster, counters).await;
         return;
     }
     tracing::error!("this node's store is an older copy, and nobody could say so when it started");
-    match cluster.admissions.distrust().await {
+    match counters.admissions.mark_rolled_back().await {
         Ok(()) => drop(cluster.status.send_replace(NodeStatus::Void)),
         Err(error) => tracing::error!(%error, "an older copy of a store can't be written to"),
     }
 }
 
-/// Counts while the store changes, and tells the others, as long as the node lives.
-pub async fn run(cluster: Arc<Cluster>) {
-    let committer = cluster.store.committer().clone();
-    let (mut seen, mut counted, mut told) = (0, None::<Duration>, None::<Duration>);
-    loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        if !cluster.admissions.is_settled() {
-            continue;
-        }
-        let now = cluster.platform.monotonic();
-        let is_due = |last: Option<Duration>| last.is_none_or(|at| now.saturating_sub(at) >= EVERY);
-        let commits = committer.commits();
-        let counts = (commits != seen || cluster.forks.is_unsaved()) && is_due(counted);
-        if counts {
-            let view = cluster.views.load();
-            let known = |node: u64| view.directory.node(node).is_some();
-            let mut batch = Batch::default();
-            cluster.forks.save(&mut batch);
-            if cluster
-                .marks
-                .write(batch, cluster.marks.count().saturating_add(1), known)
-                .await
-                .is_err()
-            {
-                // The node ends for it, or the disk is full.
-                continue;
-            }
-            // What others committed meanwhile is counted next time.
-            seen = commits + 1;
-            counted = Some(now);
-        }
-        if counts || is_due(told) {
-            told = Some(now);
-            tokio::spawn(tell(Arc::clone(&cluster)));
+/// Increments the store's counter while the store changes, and announces it to all peers.
+pub(crate) struct RollbackDetection {
+    cluster: Arc<Cluster>,
+    counters: Arc<StoreCounters>,
+    /// The number of commits that the counter covers.
+    commits: u64,
+    last_increment: Option<Duration>,
+    last_announcement: Option<Duration>,
+    /// Announcements run concurrently, so that a slow peer does not delay the next one.
+    announcements: JoinSet<()>,
+}
+
+impl RollbackDetection {
+    pub(crate) fn new(cluster: Arc<Cluster>, counters: Arc<StoreCounters>) -> Self {
+        Self {
+            cluster,
+            counters,
+            commits: 0,
+            last_increment: None,
+            last_announcement: None,
+            announcements: JoinSet::new(),
         }
     }
 }
 
-/// Tells the others that this run ends, so that the next one need not ask if it goes on.
-pub async fn end(cluster: &Cluster) {
-    if let Some(mark) = mark(cluster, true) {
-        ask(cluster, Some(mark), END_MAX).await;
+impl Controller for RollbackDetection {
+    const NAME: &'static str = "rollback_detection";
+    const INITIAL_DELAY: Duration = POLL_INTERVAL;
+    const RETRY_DELAY: Duration = POLL_INTERVAL;
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        while let Some(result) = self.announcements.try_join_next() {
+            if let Err(Ok(panic)) = result.map_err(tokio::task::JoinError::try_into_panic) {
+                std::panic::resume_unwind(panic);
+            }
+        }
+        if !self.counters.admissions.is_settled() {
+            return Ok(Requeue::After(POLL_INTERVAL));
+        }
+        let now = cluster.platform.monotonic();
+        let is_due = |last: Option<Duration>| {
+            last.is_none_or(|at| now.saturating_sub(at) >= ANNOUNCE_INTERVAL)
+        };
+        let commits = cluster.store.committer().commits();
+        let has_changed = commits != self.commits || cluster.forks.is_unsaved();
+        let increments = has_changed && is_due(self.last_increment);
+        if increments {
+            let view = cluster.views.load();
+            let known = |node: u64| view.directory.node(node).is_some();
+            let mut batch = Batch::default();
+            cluster.forks.save(&mut batch);
+            self.counters.write(batch, self.counters.count().saturating_add(1), known).await?;
+            // Concurrent commits are counted by the next pass.
+            self.commits = commits + 1;
+            self.last_increment = Some(now);
+        }
+        if increments || is_due(self.last_announcement) {
+            self.last_announcement = Some(now);
+            let (cluster, counters) = (Arc::clone(&self.cluster), Arc::clone(&self.counters));
+            self.announcements.spawn(async move { announce(&cluster, &counters).await });
+        }
+        Ok(Requeue::After(POLL_INTERVAL))
+    }
+
+    fn log_error(&self, error: &ControllerError) {
+        // The disk is full or has failed, and both are reported elsewhere.
+        tracing::debug!(%error, "failed to persist the store counter");
+    }
+}
+
+/// Announces the end of this run, so that the next start need not wait to rule out a duplicate.
+pub async fn announce_shutdown(cluster: &Cluster, counters: &StoreCounters) {
+    if let Some(mark) = own_mark(cluster, counters, true) {
+        exchange(cluster, counters, Some(mark), SHUTDOWN_TIMEOUT).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Keeps peers, members and groups as the directory says.
+//! Keeps peer connections, gossip membership and running Raft groups in line with the directory.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,34 +6,36 @@ use std::{
     time::Duration,
 };
 
-use parking_lot::Mutex;
-use tidegate_consensus::{
-    Group, GroupConfig, RaftMessage, Timings, Transport, TransportError, applied_index,
-    forget_group, is_half_forgotten, is_remembered, remembered,
-};
-use tidegate_replica::{GroupId, Member, NodeId, Origin, RegionName};
-use tidegate_service::View;
-use tidegate_store::{NodeStore, StoreError};
-
-use crate::{
-    membership::{rejoin::has_too_much, voter_admission},
-    recovery::steps::around,
-};
 use tidegate_cluster::{
-    cluster::Cluster,
+    Cluster,
     forks::Forks,
     gossip::Input,
     peers::{CallError, Peers, Place},
     recovery::phase,
     state_machine::{GroupMachine, generations, joining},
 };
+use tidegate_consensus::{
+    Group, GroupConfig, RaftMessage, Timings, Transport, TransportError, applied_index,
+    forget_group, is_half_forgotten, is_remembered, remembered,
+};
 use tidegate_net::{fault_injection::Link, platform::BoxFuture};
-use tidegate_node::node::StartError;
+use tidegate_replica::{GroupId, Member, NodeId, Origin, RegionName};
+use tidegate_service::View;
+use tidegate_store::StoreError;
+use tokio::sync::watch;
 
-/// When the directory's word is followed again after that has failed.
-const LOOK_AGAIN: Duration = Duration::from_millis(500);
+use crate::{
+    admissions::Admissions,
+    error::ControllerError,
+    membership::rejoin::has_discarded_entries,
+    recovery::steps::around,
+    runner::{Controller, Requeue},
+};
 
-/// Carries Raft messages over the peers' channels.
+/// The retry delay, and the poll interval while the node is still learning the directory.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+
+/// Sends Raft messages over the peer streams.
 struct PeerTransport {
     peers: Arc<Peers>,
     forks: Arc<Forks>,
@@ -69,22 +71,27 @@ impl Transport for PeerTransport {
     }
 }
 
-/// The members, the places and the ended generations that were last made known.
-pub(crate) type Known = (Vec<Member>, BTreeMap<NodeId, Place>, BTreeMap<GroupId, Vec<u64>>);
+/// The members, peer addresses and ended generations that were last applied.
+type Known = (Vec<Member>, BTreeMap<NodeId, Place>, BTreeMap<GroupId, Vec<u64>>);
 
-/// Keeps peers, members and groups as the directory says.
+/// Starts and stops peer connections and Raft groups to match the directory.
+#[derive(Debug)]
 pub struct TopologyController {
-    pub cluster: Arc<Cluster>,
-    pub store: NodeStore,
-    pub known: Mutex<Option<Known>>,
-    /// Links of the settings that are not set yet.
-    pub links: Mutex<Vec<(RegionName, RegionName, Link)>>,
+    cluster: Arc<Cluster>,
+    admissions: Arc<Admissions>,
+    /// Subscribed before the first pass, so that no view is missed.
+    changes: watch::Receiver<u64>,
+    /// True if the last pass failed, so that the retry does not wait for a trigger.
+    is_retrying: bool,
+    known: Option<Known>,
+    /// The configured fault injection rules that are not applied yet.
+    links: Vec<(RegionName, RegionName, Link)>,
 }
 
-/// Everyone that is known: from the directory, and from the settings until it is there.
-pub fn places(cluster: &Cluster, view: &View) -> BTreeMap<NodeId, Place> {
+/// Returns the peers listed in the directory, plus the configured ones until it is known.
+pub fn peer_addresses(cluster: &Cluster, view: &View) -> BTreeMap<NodeId, Place> {
     let mut places = BTreeMap::new();
-    // The settings say whom to call first; who belongs to the cluster the directory alone says, once it is known.
+    // Configured peers are only initial contacts: the directory defines the membership.
     let first = cluster.config.peers.iter();
     let learns = view.directory.cluster().is_none() || cluster.attestation.learns();
     for peer in first.filter(|_| learns) {
@@ -101,26 +108,49 @@ pub fn places(cluster: &Cluster, view: &View) -> BTreeMap<NodeId, Place> {
     places
 }
 
-impl TopologyController {
-    /// Follows the views that are published after `changes` was taken, which was before the first look: none is missed.
-    pub async fn watch(self, mut changes: tokio::sync::watch::Receiver<u64>) {
-        loop {
-            tokio::select! {
-                biased;
-                changed = changes.changed() => if changed.is_err() {
-                    return;
-                },
-                () = self.cluster.look_again.notified() => {}
-                () = tokio::time::sleep(LOOK_AGAIN), if self.cluster.attestation.learns() => {}
-            }
-            while let Err(error) = self.look().await {
-                tracing::error!(%error, "the directory's word could not be followed");
-                if let Some(error) = error.of_the_store() {
-                    self.store.committer().fail(&error);
-                }
-                tokio::time::sleep(LOOK_AGAIN).await;
-            }
+impl Controller for TopologyController {
+    const NAME: &'static str = "topology";
+    const RETRY_DELAY: Duration = POLL_INTERVAL;
+
+    async fn triggered(&mut self, cluster: &Cluster) {
+        if self.is_retrying {
+            return;
         }
+        tokio::select! {
+            biased;
+            Ok(()) = self.changes.changed() => {}
+            () = cluster.reconcile_now.notified() => {}
+            () = tokio::time::sleep(POLL_INTERVAL), if cluster.attestation.learns() => {}
+        }
+    }
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        let result = self.apply().await;
+        self.is_retrying = result.is_err();
+        if let Some(error) = result.as_ref().err().and_then(ControllerError::store_failure) {
+            cluster.store.committer().fail(&error);
+        }
+        result.map(|()| Requeue::NOW)
+    }
+
+    fn log_error(&self, error: &ControllerError) {
+        tracing::error!(%error, "the directory's word could not be followed");
+    }
+}
+
+impl TopologyController {
+    /// Creates the controller and runs its first pass, which starts this node's Raft groups.
+    /// `links` are the fault injection rules from the configuration.
+    pub async fn start(
+        cluster: Arc<Cluster>,
+        admissions: Arc<Admissions>,
+        links: Vec<(RegionName, RegionName, Link)>,
+    ) -> Result<Self, ControllerError> {
+        let changes = cluster.views.changes();
+        let mut controller =
+            Self { cluster, admissions, changes, is_retrying: false, known: None, links };
+        controller.apply().await?;
+        Ok(controller)
     }
 
     /// The members with the groups that each votes in.
@@ -133,14 +163,15 @@ impl TopologyController {
         let founding = self.cluster.config.founding.as_ref();
         let votes = |node: NodeId| -> Vec<GroupId> {
             if view.directory.cluster().is_none() {
-                // Founders vote in all groups from the first moment: none may begin one from what gossip brought of it.
+                // Initial voters vote in all groups from the start, and must not take any from
+                // gossip.
                 let groups = founding.filter(|f| f.voters.contains(&node.0)).map(|f| 0..=f.groups);
                 return groups.into_iter().flatten().map(GroupId).collect();
             }
             let of = view.directory.placements().filter(|p| p.speakers().any(|n| n == node.0));
             of.map(|p| GroupId(p.group)).collect()
         };
-        let counts = |group: &GroupId| voter_admission::counts(&self.cluster, view, *group);
+        let counts = |group: &GroupId| self.admissions.may_vote(&self.cluster, view, *group);
         let votes_in = votes(self.cluster.me).into_iter().filter(counts).collect();
         let mut mine = self.own(view, votes_in);
         mine.extend(unconfirmed);
@@ -159,16 +190,17 @@ impl TopologyController {
         members
     }
 
-    /// Groups that this node has a log of, as long as it knows less of the directory than before it was stopped: it had begun to vote there,
-    /// which that directory may not say yet. Gossip must not bring them beside their logs, and nothing of them is forgotten.
-    fn unconfirmed(&self, view: &View) -> Result<BTreeSet<GroupId>, StartError> {
+    /// Returns the groups with a local log while the directory is older than before the restart,
+    /// and so may not list this node as their voter yet. Gossip must not overwrite them, and their
+    /// logs are kept.
+    fn unconfirmed(&self, view: &View) -> Result<BTreeSet<GroupId>, ControllerError> {
         let known = view.positions.get(self.cluster.origin(GroupId::DIRECTORY));
-        let less = joining::read(&self.store, GroupId::DIRECTORY)? > known;
+        let less = joining::read(&self.cluster.store, GroupId::DIRECTORY)? > known;
         let nothing = view.directory.cluster().is_none();
-        Ok(if less || nothing { remembered(&self.store)? } else { BTreeSet::new() })
+        Ok(if less || nothing { remembered(&self.cluster.store)? } else { BTreeSet::new() })
     }
 
-    /// The groups of this node's own: those that it votes in by the directory, but for what a recovery has made of them meanwhile.
+    /// Returns the groups that this node votes in, adjusted for recoveries in progress.
     fn own(&self, view: &View, votes: Vec<GroupId>) -> Vec<GroupId> {
         let recoveries = &self.cluster.recoveries;
         let mut own: BTreeSet<GroupId> = votes.into_iter().collect();
@@ -176,7 +208,7 @@ impl TopologyController {
             let group = GroupId(placement.group);
             let Some(row) = recoveries.under_way(view, group) else { continue };
             let begins = row.phase >= phase::OPEN && row.seed == self.cluster.me.0;
-            // What was harvested stays as its log made it.
+            // A harvested group keeps the state that its log produced.
             if begins || row.phase == phase::HARVESTED {
                 own.insert(group);
             } else {
@@ -186,16 +218,16 @@ impl TopologyController {
         own.into_iter().collect()
     }
 
-    /// Whether the group runs here: not while it is only being recovered.
+    /// Returns true unless a recovery has halted the group on this node.
     fn runs(&self, view: &View, group: GroupId) -> bool {
         let row = self.cluster.recoveries.under_way(view, group);
         row.is_none_or(|row| row.phase >= phase::OPEN && row.seed == self.cluster.me.0)
     }
 
-    /// Sets the links that the settings name, once the directory says that they may be used.
-    fn set_links(&self, view: &View) {
+    /// Applies the configured fault injection rules, once development mode is confirmed.
+    fn set_links(&mut self, view: &View) {
         let Some(cluster) = view.directory.cluster() else { return };
-        let mut links = self.links.lock();
+        let links = &mut self.links;
         if !cluster.development && !links.is_empty() {
             tracing::error!(
                 "the links of the settings are ignored: the cluster is not in development mode"
@@ -210,34 +242,35 @@ impl TopologyController {
         }
     }
 
-    /// Looks once.
-    pub async fn look(&self) -> Result<(), StartError> {
+    /// Runs one pass.
+    async fn apply(&mut self) -> Result<(), ControllerError> {
         let view = self.cluster.views.load();
         self.cluster.clock.follow(view.directory.cluster());
         self.set_links(&view);
-        let places = places(&self.cluster, &view);
+        let places = peer_addresses(&self.cluster, &view);
         let unconfirmed = self.unconfirmed(&view)?;
         let members = self.members(&view, &places, &unconfirmed);
         let ended = self.cluster.recoveries.all_ended(&view);
         let now = Some((members.clone(), places.clone(), ended.clone()));
-        if *self.known.lock() == now {
+        if self.known == now {
             return Ok(());
         }
         self.cluster.peers.set(&places);
         let own = members.first().map(|m| m.voter_of.clone()).unwrap_or_default();
-        let before = self.known.lock().as_ref().map(|(_, _, ended)| ended.clone());
+        let before = self.known.as_ref().map(|(_, _, ended)| ended.clone());
         let has_ended = before.unwrap_or_default() != ended;
         if has_ended {
             self.cluster.gossip.tell(Input::Ended(ended)).await;
         }
-        // Before the hand-over: a push behind it must find the gap, or it would be stored across it.
+        // Before the handover: a later push must see the gap, or it would be stored across it.
         for (origin, stands) in self.leave(&view, &own).await? {
             tracing::warn!(%origin, stands, "a group was left before its log had brought what gossip had; it is fetched anew");
             self.cluster.gossip.tell(Input::LeftEarly { origin, stands }).await;
         }
         self.cluster.gossip.hand_over(own.clone()).await;
-        // Behind the hand-over: the driver has now stored all that it took before it knew of the end.
-        if has_ended && has_too_much(&self.cluster, &self.store)? {
+        // After the handover: the driver has stored everything it accepted before the end was
+        // known.
+        if has_ended && has_discarded_entries(&self.cluster, &self.cluster.store)? {
             self.cluster.peers.suspect();
         }
         self.cluster.gossip.tell(Input::Members(members.clone())).await;
@@ -250,32 +283,37 @@ impl TopologyController {
                     .placement(group)
                     .is_some_and(|p| p.speakers().any(|n| n == self.cluster.me.0));
             if !there && !waits && self.runs(&view, group) {
-                let founders: Vec<NodeId> = members
+                let initial_voters: Vec<NodeId> = members
                     .iter()
                     .filter(|m| m.voter_of.contains(&group))
                     .map(|m| m.node)
                     .collect();
-                // Only a new cluster's groups begin by themselves; who votes later waits until it is told.
+                // Only a new cluster's groups initialize themselves; later voters wait for the
+                // leader.
                 let changed = view.directory.placement(group).is_some_and(|p| p.changes > 0)
                     || self.cluster.recoveries.row(group).is_some()
-                    || self.cluster.admissions.is_older(group)
+                    || self.admissions.is_older(group)
                     || unconfirmed.contains(&group);
-                let founders = if changed { &[][..] } else { &founders };
-                let handle = self.start_group(group, founders).await?;
-                self.watch_over(&handle);
+                let initial_voters = if changed { &[][..] } else { &initial_voters };
+                let handle = self.start_group(group, initial_voters).await?;
+                self.fail_node_if_stopped(&handle);
                 self.cluster.groups.write().insert(group, handle);
             }
         }
-        *self.known.lock() = now;
+        self.known = now;
         Ok(())
     }
 
-    /// Ends groups that this node votes in no more. From here on gossip brings what they do. Gives those of which the store has less than
-    /// the view, and how much: the log had not yet brought what gossip had brought before.
-    async fn leave(&self, view: &View, own: &[GroupId]) -> Result<Vec<(Origin, u64)>, StartError> {
+    /// Stops the groups that this node no longer votes in; gossip replicates them from now on.
+    /// Returns those whose stored position is behind the view, with that position.
+    async fn leave(
+        &self,
+        view: &View,
+        own: &[GroupId],
+    ) -> Result<Vec<(Origin, u64)>, ControllerError> {
         let mut left_early = Vec::new();
         let placements = view.directory.placements().map(|p| GroupId(p.group));
-        // What is being recovered keeps its log until everybody has what it holds.
+        // A group in recovery keeps its log until every node has its contents.
         let keeps = |group: &GroupId| self.cluster.recoveries.under_way(view, *group).is_some();
         for group in placements.filter(|g| !own.contains(g) && !keeps(g)) {
             let handle = self.cluster.groups.write().remove(&group);
@@ -283,26 +321,26 @@ impl TopologyController {
                 tracing::info!(%group, "this node votes in a group no more");
                 handle.shutdown().await;
                 self.cluster.attestation.forget(group);
-                let known = joining::read(&self.store, group)?;
+                let known = joining::read(&self.cluster.store, group)?;
                 let (past, present) =
                     generations(group, &self.cluster.recoveries.ended(view, group));
                 let origins = past.into_iter().chain([(present, known)]);
                 for (origin, known) in origins.filter(|_| known > 0) {
-                    let stands = self.store.position(origin)?;
+                    let stands = self.cluster.store.position(origin)?;
                     left_early.extend((stands < known).then_some((origin, stands)));
                 }
             }
-            // An older copy of a log is kept until the group needs nothing of it.
-            if !self.cluster.admissions.keeps(group) && is_remembered(group, &self.store)? {
-                forget_group(group, &self.store).await?;
+            // An old copy of a log is kept until the group no longer needs it.
+            if !self.admissions.keeps(group) && is_remembered(group, &self.cluster.store)? {
+                forget_group(group, &self.cluster.store).await?;
             }
         }
         Ok(left_early)
     }
 
-    /// A group that stops for a failure takes the node with it: what it would go on to answer would grow old.
-    fn watch_over(&self, group: &Group) {
-        let (group, committer) = (group.clone(), self.store.committer().clone());
+    /// Fails the node if the group stops with an error, because its view would become stale.
+    fn fail_node_if_stopped(&self, group: &Group) {
+        let (group, committer) = (group.clone(), self.cluster.store.committer().clone());
         tokio::spawn(async move {
             if let Some(why) = group.stopped().await {
                 committer.fail(&StoreError::Io(format!("group {} has stopped: {why}", group.id())));
@@ -310,15 +348,19 @@ impl TopologyController {
         });
     }
 
-    async fn start_group(&self, group: GroupId, founders: &[NodeId]) -> Result<Group, StartError> {
+    async fn start_group(
+        &self,
+        group: GroupId,
+        initial_voters: &[NodeId],
+    ) -> Result<Group, ControllerError> {
         let cluster = &self.cluster;
-        if is_half_forgotten(group, &self.store)? {
-            forget_group(group, &self.store).await?;
+        if is_half_forgotten(group, &self.cluster.store)? {
+            forget_group(group, &self.cluster.store).await?;
         }
-        let applied = applied_index(group, &self.store)?;
+        let applied = applied_index(group, &self.cluster.store)?;
         let ended = cluster.recoveries.ended(&cluster.views.load(), group);
         let generation = u32::try_from(ended.len()).unwrap_or(u32::MAX);
-        let around = around(cluster, &self.store, ended);
+        let around = around(cluster, &self.cluster.store, ended);
         let machine = GroupMachine::open(group, applied, around)?;
         let raft = &cluster.config.raft;
         let timings = Timings {
@@ -339,10 +381,11 @@ impl TopologyController {
             forks: Arc::clone(&cluster.forks),
             generation,
         });
-        let handle = Group::start(config, self.store.clone(), transport, Arc::new(machine)).await?;
-        // One of them is enough to begin; the others learn of it.
-        if founders.iter().min() == Some(&cluster.me) {
-            handle.initialize(founders).await?;
+        let handle =
+            Group::start(config, self.cluster.store.clone(), transport, Arc::new(machine)).await?;
+        // One voter initializes the group, and the others learn of it.
+        if initial_voters.iter().min() == Some(&cluster.me) {
+            handle.initialize(initial_voters).await?;
         }
         Ok(handle)
     }

@@ -1,7 +1,9 @@
-//! Rolling upgrades: each node announces which apply versions it knows, and whoever leads a group raises it once every voter knows the next.
+//! Rolling upgrades: each node announces the highest apply version it supports, and a group's
+//! leader raises the version once every voter supports the next one.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use tidegate_cluster::Cluster;
 use tidegate_model::{
     CallerRef, Command, DirectoryState, Envelope,
     command::{AnnounceNode, RaiseVersion, caller_kind},
@@ -11,16 +13,19 @@ use tidegate_model::{
 use tidegate_replica::GroupId;
 use tidegate_service::{ServiceError, View};
 
-use tidegate_cluster::cluster::Cluster;
+use crate::{
+    error::ControllerError,
+    runner::{Controller, Requeue},
+};
 
-/// How often a node looks.
-const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The delay between passes.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The poll interval until the directory lists this node, so that it announces itself promptly.
-const LOOK_OFTEN: Duration = Duration::from_millis(100);
-/// How long one step may take before the node looks again.
-const STEP_MAX: Duration = Duration::from_secs(5);
+const STARTUP_POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The timeout of one proposal.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The version that a group is applied by, in a view.
+/// Returns a group's apply version.
 pub fn version_of(view: &View, group: GroupId) -> u32 {
     if group == GroupId::DIRECTORY {
         return view.directory.version();
@@ -28,7 +33,7 @@ pub fn version_of(view: &View, group: GroupId) -> u32 {
     view.groups.get(&group.0).map_or(1, tidegate_model::GroupState::version)
 }
 
-/// A group that is applied by a version that this build, or its setting, does not know.
+/// Returns a group whose apply version is above `max`, if any.
 pub fn beyond(view: &View, max: u32) -> Option<(GroupId, u32)> {
     let groups = core::iter::once(0).chain(view.groups.keys().copied()).map(GroupId);
     groups.map(|group| (group, version_of(view, group))).find(|(_, version)| *version > max)
@@ -46,19 +51,22 @@ fn voters_support(directory: &DirectoryState, placement: &Placement, version: u3
     placement.speakers().all(supports)
 }
 
-/// Announces and raises, as long as the node lives.
-pub async fn run(cluster: Arc<Cluster>) {
-    loop {
+/// Announces this node's apply version, and raises that of the Raft groups it leads.
+pub(crate) struct Upgrade;
+
+impl Controller for Upgrade {
+    const NAME: &'static str = "upgrade";
+    const RETRY_DELAY: Duration = POLL_INTERVAL;
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
         let view = cluster.views.load();
-        let wait = match step(&cluster, &view).await {
-            Ok(()) if view.directory.node(cluster.me.0).is_none() => LOOK_OFTEN,
-            Ok(()) => LOOK_EVERY,
-            Err(error) => {
-                tracing::debug!(%error, "apply versions are looked at again");
-                LOOK_EVERY
-            }
-        };
-        tokio::time::sleep(wait).await;
+        step(cluster, &view).await?;
+        let is_listed = view.directory.node(cluster.me.0).is_some();
+        Ok(Requeue::After(if is_listed { POLL_INTERVAL } else { STARTUP_POLL_INTERVAL }))
+    }
+
+    fn log_error(&self, error: &ControllerError) {
+        tracing::debug!(%error, "apply versions are looked at again");
     }
 }
 
@@ -73,7 +81,7 @@ async fn propose(
         command: Some(command),
         ..Envelope::default()
     };
-    cluster.propose(group, &envelope, STEP_MAX).await.map(drop)
+    cluster.propose(group, &envelope, STEP_TIMEOUT).await.map(drop)
 }
 
 async fn step(cluster: &Cluster, view: &View) -> Result<(), ServiceError> {

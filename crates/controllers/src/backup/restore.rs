@@ -1,42 +1,43 @@
-//! A new cluster that begins from a backup: its first node's store, made before the node starts.
+//! Restores a backup into the store of a new cluster's first node, before that node starts.
 //!
-//! The cluster has an id of its own, and names of the old one's nodes nobody. So neither can take what the other signs or
-//! writes, whatever addresses the settings share: sessions and consistency tokens from before end with the old cluster.
+//! The new cluster has its own ID and lists none of the old nodes, so neither cluster accepts what
+//! the other signs, even at the same addresses. Old sessions and consistency tokens are invalid.
 
 use std::{collections::BTreeMap, io::Read, path::PathBuf, sync::Arc};
 
 use prost::Message as _;
+use tidegate_cluster::{
+    OpenError,
+    config::NodeConfig,
+    read_keys,
+    state_machine::{generations, read_chunks},
+};
 use tidegate_consensus::begin_at;
 use tidegate_model::{
     DirectoryState, Key,
     record::{AccountPlacement, Cluster, Placement},
 };
+use tidegate_net::platform::{Platform, TokioPlatform};
 use tidegate_replica::{Clock, Dot, GroupId, NodeId, Record, Stamp};
 use tidegate_store::{
     Committer, Engine, NodeStore, SledEngine, StoreError, Tree, check_data_directory,
 };
 
 use super::{Backup, BackupError, Image};
-use crate::{StartError, bootstrap::nodes};
-use tidegate_cluster::{
-    config::NodeConfig,
-    state_machine::{generations, read_chunks},
-};
-use tidegate_net::platform::{Platform, TokioPlatform};
-use tidegate_node::node::read_keys;
+use crate::bootstrap::nodes;
 
-/// Records that are written at once.
+/// Records per write batch.
 const RECORDS_AT_ONCE: usize = 4_096;
 
-/// Why no cluster was made.
+/// The reason why a restore failed.
 #[derive(Debug, thiserror::Error)]
 pub enum RestoreError {
-    /// The backup.
+    /// The backup is invalid.
     #[error(transparent)]
     Backup(#[from] BackupError),
-    /// The settings, or a key that they name.
+    /// A configured key is unusable.
     #[error(transparent)]
-    Settings(#[from] StartError),
+    Settings(#[from] OpenError),
     /// There is a store already.
     #[error("`{0}` holds a store already: a backup makes a new cluster, in an empty folder")]
     There(PathBuf),
@@ -45,10 +46,10 @@ pub enum RestoreError {
         "account {0:012} was being moved between groups when the backup was made: take another one"
     )]
     Moving(u64),
-    /// The new store.
+    /// The new store failed.
     #[error("the new store can't be written")]
     Store(#[from] StoreError),
-    /// The log of a group.
+    /// A group's log could not be written.
     #[error("the new store can't be written")]
     Io(#[from] std::io::Error),
 }
@@ -66,8 +67,9 @@ impl Backup {
     }
 }
 
-/// The directory's records for a cluster of `config`'s nodes, in which this one alone votes. `id` is the new cluster's.
-fn begin_anew(
+/// Rewrites the directory for a cluster of `config`'s nodes, with this one as the only voter. `id`
+/// is the new cluster's ID.
+fn rewrite_directory(
     records: Vec<Record>,
     config: &NodeConfig,
     (id, backup_taken): (&str, u64),
@@ -80,7 +82,7 @@ fn begin_anew(
             Some(Key::Node(_) | Key::Departed(_) | Key::SigningKey(..)) => continue,
             Some(Key::Cluster) => {
                 let old = Cluster::decode(value).unwrap_or_default();
-                // Policies go on naming the organization that they knew.
+                // Existing policies keep referring to the same organization ID.
                 let known = Some(&old.organization).filter(|id| !id.is_empty());
                 let organization = known.unwrap_or(&old.id).clone();
                 let (id, name) = (id.to_owned(), config.cluster.clone());
@@ -117,7 +119,7 @@ fn begin_anew(
     all
 }
 
-/// Writes one group, as it stands at its only voter.
+/// Writes one group's state and log for its only voter.
 async fn write_group(
     store: &NodeStore,
     config: &NodeConfig,
@@ -130,7 +132,7 @@ async fn write_group(
     let (mut records, local) = read_chunks(image.chunks).map_err(BackupError::from)?;
     if group == GroupId::DIRECTORY {
         let at = Dot { origin, sequence: image.index };
-        records = begin_anew(records, config, identity, at);
+        records = rewrite_directory(records, config, identity, at);
     }
     // Temporary credentials end with their cluster.
     let is_session =
@@ -157,11 +159,11 @@ async fn write_group(
     Ok(())
 }
 
-/// Makes the store of the first node of a new cluster. `config`: that node's settings; the other nodes that they name are
-/// members, too, and fill themselves once they start. The cluster key must be that of the backup.
+/// Creates the store of the first node of a new cluster. The other nodes in `config` become members
+/// too, and sync once they start. The cluster key must be that of the backup.
 ///
 /// # Errors
-/// The backup is not whole, or the store is there already: see [`RestoreError`].
+/// The backup is incomplete, or the store already exists: see [`RestoreError`].
 pub async fn restore(config: &NodeConfig, from: impl Read) -> Result<Backup, RestoreError> {
     let platform = TokioPlatform::new();
     let key = read_keys(config)?;
@@ -183,14 +185,14 @@ pub async fn restore(config: &NodeConfig, from: impl Read) -> Result<Backup, Res
     if !store.is_blank()? {
         return Err(RestoreError::There(config.data.clone()));
     }
-    // A restore that is cut short leaves a void store: the next start empties it, and founds no cluster.
+    // After an interrupted restore, the next start wipes the store and does not bootstrap.
     store.condemn().await?;
     let mut images: BTreeMap<u32, Image> = core::mem::take(&mut backup.images);
     for placement in directory.placements() {
         let image = images.remove(&placement.group).unwrap_or_default();
         let index = image.index;
         write_group(&store, config, placement, image, (&id, backup.head().taken)).await?;
-        // The caller tells people of each group's index.
+        // The caller reports each group's index.
         backup.images.insert(placement.group, Image { index, ..Image::default() });
     }
     store.acquit().await?;

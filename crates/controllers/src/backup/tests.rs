@@ -1,4 +1,4 @@
-//! Files that were cut, altered or put together from other parts are no backups.
+//! Truncated, modified and mixed backup files are rejected.
 
 use tidegate_model::record::Cluster;
 use tidegate_replica::{Dot, Frame as Pushed, Message as Pushing, Origin, Record, Stamp};

@@ -1,5 +1,6 @@
-//! The end of an account: its group erases it, some records at a time, and the directory forgets it.
+//! Account closure: the account's group erases it in batches, and then the directory removes it.
 
+use tidegate_cluster::Cluster;
 use tidegate_model::{
     Command, Envelope, Reply,
     command::{EraseAccount, ForgetAccount},
@@ -8,27 +9,26 @@ use tidegate_model::{
 use tidegate_replica::GroupId;
 use tidegate_service::Reason;
 
-use super::{STEP_MAX, report, system};
-use tidegate_cluster::cluster::Cluster;
+use super::{STEP_TIMEOUT, report, system};
 
-/// Records that one log entry erases. They travel together, and are well below what a peer's message may hold.
+/// Records erased per log entry. They are gossiped together and must fit a peer message.
 const RECORDS_MAX: u32 = 1_000;
 
 fn envelope(account: u64, command: Command) -> Envelope {
-    // Without a request id: each step may be repeated, and none is to be remembered.
+    // Every step is idempotent, so it needs no idempotency record.
     Envelope { account, caller: Some(system()), command: Some(command), ..Envelope::default() }
 }
 
-/// Erases a closed account and forgets it. Where a step has no outcome, the next look begins again.
+/// Erases a closed account. If a step fails, the next pass starts over.
 pub(super) async fn erase(cluster: &Cluster, account: &AccountPlacement) {
     let number = account.account;
     loop {
         let step = EraseAccount { records_max: RECORDS_MAX };
         let step = envelope(number, Command::EraseAccount(step));
-        match cluster.propose(GroupId(account.group), &step, STEP_MAX).await {
+        match cluster.propose(GroupId(account.group), &step, STEP_TIMEOUT).await {
             Ok((_, reply)) if matches!(reply.reply, Some(Reply::Done(true))) => break,
             Ok(_more) => {}
-            // Nothing of it is left.
+            // It is already erased.
             Err(error) if error.reason == Reason::AccountNotFound => break,
             Err(error) => {
                 tracing::debug!(%error, account = number, "an account is not erased yet");
@@ -39,6 +39,6 @@ pub(super) async fn erase(cluster: &Cluster, account: &AccountPlacement) {
     let forget = Command::ForgetAccount(ForgetAccount { account: number });
     report(
         "an account can't be forgotten",
-        cluster.propose(GroupId::DIRECTORY, &envelope(number, forget), STEP_MAX).await,
+        cluster.propose(GroupId::DIRECTORY, &envelope(number, forget), STEP_TIMEOUT).await,
     );
 }

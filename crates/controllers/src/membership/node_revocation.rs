@@ -1,17 +1,21 @@
-//! The way back for operators whose keys a taken node has quarantined.
+//! Revokes a compromised node from the command line, for operators whose keys it has quarantined.
 //!
-//! A voter of the directory speaks for the cluster. So a person who can start one needs no key.
+//! A directory voter is authoritative for the cluster, so anyone who can start one needs no key.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use tidegate_cluster::{Cluster, config::NodeConfig};
 use tidegate_model::{CallerRef, Command, Envelope, command::caller_kind, membership::SetIssuing};
 use tidegate_replica::GroupId;
 use tidegate_service::View;
 
-use tidegate_cluster::{cluster::Cluster, config::NodeConfig};
+use crate::{
+    error::ControllerError,
+    runner::{Controller, Requeue},
+};
 
-/// One try may take this long.
-const PATIENCE: Duration = Duration::from_secs(5);
+/// The timeout of one proposal.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 
 fn command(node: u64) -> Envelope {
     Envelope {
@@ -25,7 +29,7 @@ fn command(node: u64) -> Envelope {
     }
 }
 
-/// Refuses at the start what the directory would refuse later, with a sentence for people.
+/// Checks at startup that the directory would accept `--distrust`.
 pub fn check(config: &NodeConfig, view: &View) -> Result<(), String> {
     let Some(node) = config.distrust else { return Ok(()) };
     if node == config.node || !view.directory.votes(config.node, GroupId::DIRECTORY) {
@@ -35,12 +39,21 @@ pub fn check(config: &NodeConfig, view: &View) -> Result<(), String> {
     tried.outcome.into_result().map(drop).map_err(|refusal| refusal.message)
 }
 
-/// Distrusts the node that the command line names.
-pub async fn run(cluster: Arc<Cluster>) {
-    let Some(node) = cluster.config.distrust else { return };
-    while let Err(error) = cluster.propose(GroupId::DIRECTORY, &command(node), PATIENCE).await {
-        tracing::warn!(node, %error, "the node is not distrusted yet");
-        tokio::time::sleep(PATIENCE / 5).await;
+/// Revokes the node named by `--distrust`.
+pub(crate) struct NodeRevocation;
+
+impl Controller for NodeRevocation {
+    const NAME: &'static str = "node_revocation";
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        if let Some(node) = cluster.config.distrust {
+            cluster.propose(GroupId::DIRECTORY, &command(node), STEP_TIMEOUT).await?;
+            tracing::warn!(node, "the node is distrusted");
+        }
+        Ok(Requeue::Done)
     }
-    tracing::warn!(node, "the node is distrusted");
+
+    fn log_error(&self, error: &ControllerError) {
+        tracing::warn!(%error, "the node is not distrusted yet");
+    }
 }

@@ -1,12 +1,15 @@
-//! The return of a node that was evicted while it was away.
+//! Rejoins a node that was evicted while it was offline.
 //!
-//! What it has of the groups is too old to be merged with anything: others have forgotten what they deleted. But what nodes write - its own
-//! quarantines, and perhaps those of a node that is lost - it may be the only one to have. So it hands that over first, then its store is
-//! emptied, and it begins anew, under a fresh incarnation, from a whole state. A peer's word is enough to ask, and only the word of a quorum of
-//! the directory to act.
+//! Its group state is too old to merge, because its peers have collected their tombstones. But it
+//! may have the only copy of node-local records, such as quarantines. So it hands those over, wipes
+//! its store, and resyncs under a new incarnation. Any peer can trigger the check; only a response
+//! confirmed by a quorum of the directory leads to action.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
+use tidegate_cluster::{
+    Cluster, NodeStatus, gossip::Input, peer_authz, peers::CallError, state_machine::generations,
+};
 use tidegate_model::{
     CallerRef, Envelope,
     command::caller_kind,
@@ -19,31 +22,23 @@ use tidegate_store::{NodeStore, StoreError};
 use tonic::Status;
 
 use crate::{
-    membership::voter_admission::generation,
+    error::ControllerError,
     recovery::order::{self, Signed},
-};
-use tidegate_cluster::{
-    cluster::{Cluster, NodeStatus},
-    gossip::Input,
-    peer_authz,
-    peers::CallError,
-    state_machine::generations,
+    runner::{Controller, Requeue},
 };
 
-/// Pause before a node asks again.
-const ASK_AGAIN: Duration = Duration::from_secs(1);
-/// How long one call to a peer may take.
-const CALL_MAX: Duration = Duration::from_secs(10);
-/// How long a peer waits for its quorum, and for what it was handed to be in its view.
-const ANSWER_MAX: Duration = Duration::from_secs(4);
-/// Bytes of one frame that is handed over.
+/// The minimum delay between two checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The timeout of a peer request.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a handler waits for its quorum, and for received frames to become visible.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(4);
+/// The size of one frame that is handed over.
 const FRAME_BYTES: usize = 256 << 10;
-/// Frames of one call.
-pub(crate) const FRAMES: usize = 8;
 
-/// Why a node could not return yet. It tries again.
+/// The reason why a node could not rejoin yet.
 #[derive(Debug, thiserror::Error)]
-enum NotYet {
+enum RejoinError {
     #[error(
         "no voter of the directory answers: if all were replaced, start this node with --relearn"
     )]
@@ -56,21 +51,32 @@ enum NotYet {
     Removed,
 }
 
-/// Sees to this node's return where a peer says that it was evicted.
-pub async fn run(cluster: Arc<Cluster>, store: NodeStore) {
-    loop {
-        let waits =
+/// Checks this node's membership when a peer reports that it was evicted, and rejoins if so.
+pub(crate) struct Rejoin;
+
+impl Controller for Rejoin {
+    const NAME: &'static str = "rejoin";
+    const RETRY_DELAY: Duration = CHECK_INTERVAL;
+
+    async fn triggered(&mut self, cluster: &Cluster) {
+        let needs_generation =
             cluster.peer_authz.refill.lock().as_ref().is_some_and(|r| r.generation.is_none());
-        if !waits {
+        if !needs_generation {
             cluster.peers.suspected().await;
         }
-        if let Err(error) = step(&cluster, &store).await {
-            tracing::warn!(%error, "a peer says that this node was evicted");
-        }
+    }
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        let result = step(cluster, &cluster.store).await;
         if *cluster.status.borrow() == NodeStatus::Void {
-            return;
+            return Ok(Requeue::Done);
         }
-        tokio::time::sleep(ASK_AGAIN).await;
+        result.map_err(|error| ControllerError::Other(error.into()))?;
+        Ok(Requeue::After(CHECK_INTERVAL))
+    }
+
+    fn log_error(&self, error: &ControllerError) {
+        tracing::warn!(%error, "a peer says that this node was evicted");
     }
 }
 
@@ -83,12 +89,12 @@ async fn ask(
     of: NodeId,
     request: ComeBackRequest,
 ) -> Result<ComeBackResponse, CallError> {
-    cluster.peers.call(of, CALL_MAX, |mut c| async move { c.come_back(request).await }).await
+    cluster.peers.call(of, REQUEST_TIMEOUT, |mut c| async move { c.come_back(request).await }).await
 }
 
-/// True if a peer's word may cost this node its store: the peer votes in the directory, or shows an
-/// operator's order that has ended the directory which this node knows, and made the peer a voter.
-fn is_believed(cluster: &Cluster, peer: NodeId, answer: &ComeBackResponse) -> bool {
+/// Returns true if a peer's response may cause this node to wipe its store: the peer votes in the
+/// directory, or shows a signed recovery command that replaced the directory and made it a voter.
+fn is_trusted(cluster: &Cluster, peer: NodeId, answer: &ComeBackResponse) -> bool {
     let view = cluster.views.load();
     let voters = view.directory.placement(GroupId::DIRECTORY);
     if cluster.attestation.is_taught_by(peer)
@@ -97,7 +103,7 @@ fn is_believed(cluster: &Cluster, peer: NodeId, answer: &ComeBackResponse) -> bo
     {
         return true;
     }
-    let known = generation(cluster, &view, GroupId::DIRECTORY);
+    let known = cluster.generation(&view, GroupId::DIRECTORY);
     let Some(key) = &cluster.recovery_key else { return false };
     let signed = Signed { order: answer.order.clone(), signature: answer.order_signature.clone() };
     order::verify(key, &Cluster::cluster_id(&view), &signed).is_ok_and(|order| {
@@ -106,34 +112,34 @@ fn is_believed(cluster: &Cluster, peer: NodeId, answer: &ComeBackResponse) -> bo
     })
 }
 
-async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), NotYet> {
+async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
     let peers = cluster.peers.known();
     let answers =
         peers.iter().map(|peer| async { (*peer, ask(cluster, *peer, request(cluster)).await) });
     let answers = futures::future::join_all(answers).await;
     let answers = answers.into_iter().filter_map(|(peer, answer)| Some((peer, answer.ok()?)));
-    let answers = answers.filter(|(peer, answer)| is_believed(cluster, *peer, answer));
-    // Voters that were lost and recovered without them know each other, and nothing of that.
+    let answers = answers.filter(|(peer, answer)| is_trusted(cluster, *peer, answer));
+    // Voters that a recovery replaced still know each other, and know nothing of the recovery.
     let mut known: Vec<_> =
         answers.filter(|(_, a)| a.standing() != NodeStanding::Unspecified).collect();
     let newest = known.iter().map(|(_, answer)| answer.generation).max();
     known.retain(|(_, answer)| Some(answer.generation) == newest);
-    let mut done = Err(NotYet::Nobody);
+    let mut done = Err(RejoinError::Nobody);
     for (peer, answer) in known {
         done = match answer.standing() {
-            NodeStanding::Unspecified => Err(NotYet::Nobody),
-            NodeStanding::Member if has_too_much(cluster, store)? => {
+            NodeStanding::Unspecified => Err(RejoinError::Nobody),
+            NodeStanding::Member if has_discarded_entries(cluster, store)? => {
                 tracing::error!(
                     "this node has what was dropped when a group was recovered; it begins anew"
                 );
-                empty(cluster, store).await
+                mark_for_wiping(cluster, store).await
             }
             NodeStanding::Member => Ok(()),
             NodeStanding::Removed => {
                 cluster.status.send_replace(NodeStatus::Evicted);
-                return Err(NotYet::Removed);
+                return Err(RejoinError::Removed);
             }
-            NodeStanding::Evicted => begin_anew(cluster, store, peer, &answer.positions).await,
+            NodeStanding::Evicted => resync(cluster, store, peer, &answer.positions).await,
         };
         if done.is_ok() {
             if let Some(refill) = cluster.peer_authz.refill.lock().as_mut() {
@@ -145,8 +151,12 @@ async fn step(cluster: &Cluster, store: &NodeStore) -> Result<(), NotYet> {
     done
 }
 
-/// Whether this node has more of a generation than where the directory says that it ended: from a node that did not know that yet.
-pub(crate) fn has_too_much(cluster: &Cluster, store: &NodeStore) -> Result<bool, StoreError> {
+/// Returns true if the store has entries past the end of a generation, received from a node that
+/// did not know about the recovery yet.
+pub(crate) fn has_discarded_entries(
+    cluster: &Cluster,
+    store: &NodeStore,
+) -> Result<bool, StoreError> {
     let view = cluster.views.load();
     for placement in view.directory.placements() {
         let (past, _) = generations(GroupId(placement.group), &placement.ended);
@@ -159,7 +169,7 @@ pub(crate) fn has_too_much(cluster: &Cluster, store: &NodeStore) -> Result<bool,
     Ok(false)
 }
 
-async fn empty(cluster: &Cluster, store: &NodeStore) -> Result<(), NotYet> {
+async fn mark_for_wiping(cluster: &Cluster, store: &NodeStore) -> Result<(), RejoinError> {
     cluster.status.send_replace(NodeStatus::Evicted);
     store.condemn().await?;
     tracing::error!("this node's store is emptied, and it begins anew");
@@ -171,12 +181,12 @@ fn read(positions: &[OriginPosition]) -> Clock {
     positions.iter().filter_map(|p| Some((Origin::from_bytes(&p.origin)?, p.sequence))).collect()
 }
 
-/// What nodes wrote, of a clock.
+/// Returns the node-local part of a clock.
 fn of_nodes(clock: &Clock) -> Clock {
     clock.iter().filter(|(origin, _)| origin.group().is_none()).collect()
 }
 
-/// Frames of what nodes wrote, each behind what a peer has: some of them. Moves `has` behind them.
+/// Returns a batch of node-local frames that a peer lacks, and advances `has` past them.
 fn frames(
     store: &NodeStore,
     own: &Clock,
@@ -185,7 +195,7 @@ fn frames(
     let mut frames = Vec::new();
     for (origin, upto) in own.iter() {
         let mut after = has.get(origin);
-        while after < upto && frames.len() < FRAMES {
+        while after < upto && frames.len() < peer_authz::REJOIN_FRAMES_MAX {
             let page = store.page(origin, after, FRAME_BYTES)?;
             let frame = Frame {
                 origin,
@@ -204,13 +214,14 @@ fn frames(
     Ok(frames)
 }
 
-/// Hands over what nodes wrote, then lets the store be emptied; with an empty one it takes part again.
-async fn begin_anew(
+/// Hands over the node-local records and marks the store for wiping. If the store is already empty,
+/// requests readmission.
+async fn resync(
     cluster: &Cluster,
     store: &NodeStore,
     peer: NodeId,
     positions: &[OriginPosition],
-) -> Result<(), NotYet> {
+) -> Result<(), RejoinError> {
     if store.clock()?.is_empty() {
         let request = ComeBackRequest { readmit: true, ..request(cluster) };
         let answer = ask(cluster, peer, request).await?;
@@ -219,30 +230,30 @@ async fn begin_anew(
     }
     cluster.status.send_replace(NodeStatus::Evicted);
     tracing::error!(%peer, "this node was evicted while it was away; it hands over what it alone may have");
-    // Whatever it was writing has come to its end then.
+    // This waits for any local write in progress.
     cluster.local_log.incarnation().await;
     let own = of_nodes(&store.clock()?);
     let mut has = read(positions);
     while !has.covers_clock(&own) {
         let frames = frames(store, &own, &mut has)?;
-        // A peer that answers has merged all of them that it ever will.
+        // Once the peer responds, it has merged every frame that it will accept.
         ask(cluster, peer, ComeBackRequest { frames, ..request(cluster) }).await?;
     }
-    empty(cluster, store).await
+    mark_for_wiping(cluster, store).await
 }
 
 fn unavailable(error: &ServiceError) -> Status {
     Status::unavailable(error.message.clone())
 }
 
-/// Answers a node that may have been evicted.
-pub async fn answer(
+/// Handles the request of a node that may have been evicted.
+pub async fn handle(
     cluster: &Cluster,
     request: ComeBackRequest,
 ) -> Result<ComeBackResponse, Status> {
-    let confirmed = cluster.read_index(GroupId::DIRECTORY, ANSWER_MAX).await;
+    let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT).await;
     let confirmed = confirmed.map_err(|e| unavailable(&e))?;
-    let view = cluster.views.covering(&confirmed, ANSWER_MAX).await;
+    let view = cluster.views.covering(&confirmed, RESPONSE_TIMEOUT).await;
     let view = view.ok_or_else(|| Status::unavailable("the directory has not arrived here"))?;
     let directory = &view.directory;
     let mut standing = match (directory.node(request.node), directory.departed(request.node)) {
@@ -268,14 +279,14 @@ pub async fn answer(
     Ok(ComeBackResponse {
         standing: standing.into(),
         positions,
-        generation: generation(cluster, &view, GroupId::DIRECTORY),
+        generation: cluster.generation(&view, GroupId::DIRECTORY),
         order: row.order,
         order_signature: row.order_signature,
     })
 }
 
-/// Takes what a node hands over, and waits until it is in the view: durable, and on its way to everybody.
-/// It passes over what is not proven.
+/// Merges the frames that a node hands over, skipping unproven ones, and waits until they are
+/// durable and visible.
 async fn take(cluster: &Cluster, from: NodeId, frames: Vec<bytes::Bytes>) -> Result<(), Status> {
     let view = cluster.views.load();
     let mut reached = Clock::default();
@@ -297,7 +308,7 @@ async fn take(cluster: &Cluster, from: NodeId, frames: Vec<bytes::Bytes>) -> Res
             cluster.gossip.tell_urgent(Input::HandedOver(frame)).await;
         }
     }
-    let merged = cluster.views.covering(&reached, ANSWER_MAX).await;
+    let merged = cluster.views.covering(&reached, RESPONSE_TIMEOUT).await;
     merged.map(drop).ok_or_else(|| Status::unavailable("what was handed over is not merged yet"))
 }
 
@@ -307,8 +318,8 @@ async fn readmit(cluster: &Cluster, node: u64) -> Result<(), ServiceError> {
         command: Some(Change::Readmit(ReadmitNode { node }).into()),
         ..Envelope::default()
     };
-    let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, ANSWER_MAX).await?;
+    let (index, _) = cluster.propose(GroupId::DIRECTORY, &envelope, RESPONSE_TIMEOUT).await?;
     let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-    let _heard_soon = cluster.views.covering(&position, ANSWER_MAX).await;
+    let _heard_soon = cluster.views.covering(&position, RESPONSE_TIMEOUT).await;
     Ok(())
 }

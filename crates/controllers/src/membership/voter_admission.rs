@@ -1,210 +1,58 @@
-//! A new store asks before its node votes.
+//! Keeps a new or restored store from voting until that is safe.
 //!
-//! A voter is worth what it remembers: what it confirmed, and whom it voted for. A store that is new
-//! remembers nothing, whether the node is new as well or its disk was replaced. So the store says of
-//! itself, from its first moment, where its node may vote:
+//! Raft relies on a voter remembering its votes and acknowledgements. A new store remembers none,
+//! whether the node is new or its disk was replaced. So the store records where it may vote:
 //!
-//! - A cluster is founded once every node of the settings has said that it knows none.
-//! - In a cluster that exists, the new store reads the directory as a quorum has it. In groups where its
-//!   node votes already, the node waits until the group's leader has taken it out: no confirmation that it
-//!   gave before counts from then on. The leader takes it in again as it does any new voter.
-//! - Groups that begin later find a store that would remember them.
+//! - A cluster is bootstrapped once every configured node reports that it knows none.
+//! - In an existing cluster, the node reads the directory from a quorum. Where it is already a
+//!   voter, it waits until the leader has removed it, which voids its earlier acknowledgements.
+//!   The leader then adds it like any new voter.
+//! - Groups created later need no special handling.
 //!
-//! A store that was put back from an older copy has forgotten as well. [`crate::rollback_detection`] finds it out, and it
-//! goes the same way. Its logs are kept until the leaders have taken its node out, and it decides nothing
-//! before it has heard what it lacks.
+//! A store restored from an old copy ([`crate::rollback_detection`]) takes the same path. It keeps
+//! its logs until the leaders have removed it, and serves no decisions until it has caught up.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::{
-        Arc,
-        atomic::{AtomicBool, Ordering},
-    },
+    sync::Arc,
     time::Duration,
 };
 
 use futures::future::join_all;
-use parking_lot::RwLock;
-use prost::Message;
-use tidegate_consensus::{Group, forget_group};
+use tidegate_cluster::{
+    Cluster, NodeStatus,
+    gossip::oldest,
+    peers::{CallError, dial::OTHER_KEY},
+};
+use tidegate_consensus::Group;
 use tidegate_model::record::Placement;
 use tidegate_proto::peer::v1::{IntroduceRequest, IntroduceResponse};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::View;
-use tidegate_store::{Batch, NodeStore, StoreError, Tree};
+use tidegate_store::StoreError;
 use tonic::Status;
 
-use crate::rollback_detection::{self, Found};
-use tidegate_cluster::{
-    cluster::{Cluster, NodeStatus},
-    gossip::oldest,
-    peers::CallError,
-    recovery::phase,
+use crate::{
+    admissions::{Admission, Admissions, Waiting},
+    error::ControllerError,
+    rollback_detection::{self, StoreCheck, StoreCounters},
+    runner::{Controller, Requeue},
 };
-use tidegate_net::connection::OTHER_KEY;
-use tidegate_node::node::StartError;
 
-/// The name of the row in the store.
-const NAME: &str = "admission";
-/// Pause between two questions.
-const ASK_EVERY: Duration = Duration::from_millis(100);
-/// How long one answer may take: a leader changes the group's membership for it.
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-/// A node that starts waits this long for its peers.
-const START_MAX: Duration = Duration::from_secs(1);
-/// A view of that age lacks nothing that a copy would have lacked.
+/// The delay between passes.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
+/// The timeout of a peer request, which may include a membership change.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+/// How long a starting node waits for its peers.
+const STARTUP_TIMEOUT: Duration = Duration::from_secs(1);
+/// A view at most this stale counts as caught up.
 const FRESH: Duration = Duration::from_secs(5);
-/// A wait is reported this often.
-const SAY_EVERY: Duration = Duration::from_secs(10);
+/// The minimum interval between warnings.
+const WARN_INTERVAL: Duration = Duration::from_secs(10);
 
-/// A group in which a store's node waits.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Waiting {
-    /// The group.
-    #[prost(uint32, tag = "1")]
-    pub group: u32,
-    /// Its generation. A later one knows nothing of what the node once said.
-    #[prost(uint32, tag = "2")]
-    pub generation: u32,
-    /// The leader has taken the node out. Its log comes from the leader, and is never begun here.
-    #[prost(bool, tag = "3")]
-    pub(crate) out: bool,
-}
-
-/// The word of a store on itself.
-#[derive(Clone, PartialEq, Eq, Message)]
-pub struct Admission {
-    /// The store knows of no cluster yet.
-    #[prost(bool, tag = "1")]
-    pub new: bool,
-    /// The groups that had begun before the store did.
-    #[prost(message, repeated, tag = "2")]
-    pub older: Vec<Waiting>,
-    /// The store counts on from what others remember of it once it has all that it lacks.
-    #[prost(bool, tag = "3")]
-    pub behind: bool,
-    /// It took the place of a store that had more, and nothing is decided from it until then.
-    #[prost(bool, tag = "4")]
-    pub copied: bool,
-}
-
-/// Where a store's node may vote.
-#[derive(Debug)]
-pub struct Admissions {
-    store: NodeStore,
-    row: RwLock<Admission>,
-    /// The store lacks what its node should know, being new or an older copy. Every call asks.
-    lacks: AtomicBool,
-}
-
-impl Admissions {
-    /// Those of a store. One that is new says so before anything else is written to it.
-    pub async fn open(store: &NodeStore, view: &View) -> Result<Self, StoreError> {
-        let known = store.fact(NAME)?.map(Admission::decode).transpose();
-        let known = known.map_err(|e| StoreError::Corrupt(format!("the admission: {e}")))?;
-        let admissions =
-            Self { store: store.clone(), row: RwLock::default(), lacks: AtomicBool::default() };
-        if let Some(row) = known {
-            admissions.lacks.store(row.new || row.copied, Ordering::Release);
-            *admissions.row.write() = row;
-        } else {
-            // A store that was restored from a backup has no such row, but it has a directory.
-            let new = view.directory.cluster().is_none();
-            admissions.write(Admission { new, ..Admission::default() }).await?;
-        }
-        Ok(admissions)
-    }
-
-    async fn write(&self, row: Admission) -> Result<(), StoreError> {
-        let mut batch = Batch::default();
-        batch.put(Tree::Store, NAME, row.encode_to_vec());
-        self.store.committer().commit(&batch).await?;
-        self.lacks.store(row.new || row.copied, Ordering::Release);
-        *self.row.write() = row;
-        Ok(())
-    }
-
-    /// True until the store has learned whether there is a cluster.
-    pub fn is_new(&self) -> bool {
-        self.row.read().new
-    }
-
-    /// Notes that the store is an older copy: its node waits in every group.
-    pub async fn distrust(&self) -> Result<(), StoreError> {
-        self.write(Admission { new: true, behind: true, copied: true, older: Vec::new() }).await
-    }
-
-    /// True once nothing of the store is in doubt.
-    pub(crate) fn is_settled(&self) -> bool {
-        let row = self.row.read();
-        !row.new && !row.behind && row.older.iter().all(|w| w.out)
-    }
-
-    /// True while the store lacks what its node should know: nothing is decided from it.
-    pub(crate) fn lacks(&self) -> bool {
-        self.lacks.load(Ordering::Acquire)
-    }
-
-    /// True while the group's log is kept though its node does not vote.
-    pub(crate) fn keeps(&self, group: GroupId) -> bool {
-        let row = self.row.read();
-        row.new || row.older.iter().any(|w| w.group == group.0 && !w.out)
-    }
-
-    /// True where the node waits to be taken out and in again.
-    pub fn waits(&self, group: GroupId, generation: u32) -> bool {
-        let row = self.row.read();
-        let of = |w: &Waiting| w.group == group.0 && w.generation == generation && !w.out;
-        row.new || row.older.iter().any(of)
-    }
-
-    /// True where the group began before the store did: it is never begun here.
-    pub(crate) fn is_older(&self, group: GroupId) -> bool {
-        self.row.read().older.iter().any(|w| w.group == group.0)
-    }
-
-    /// The groups in which the node waits.
-    pub fn waiting(&self) -> Vec<GroupId> {
-        let row = self.row.read();
-        row.older.iter().filter(|w| !w.out).map(|w| GroupId(w.group)).collect()
-    }
-
-    /// Replaces what the store says of some groups: they began before it, or they did not.
-    async fn settle(&self, group: GroupId, began: bool) -> Result<(), StoreError> {
-        let mut row = self.row.read().clone();
-        if began {
-            // Whatever an older copy has of the log, the leader brings it anew.
-            let forgotten = forget_group(group, &self.store).await;
-            forgotten.map_err(|e| StoreError::Io(e.to_string()))?;
-            let mut of = row.older.iter_mut().filter(|w| w.group == group.0);
-            of.by_ref().for_each(|w| w.out = true);
-        } else {
-            row.older.retain(|w| w.group != group.0);
-        }
-        self.write(row).await
-    }
-}
-
-/// The generation of a group, as this node knows it.
-pub fn generation(cluster: &Cluster, view: &View, group: GroupId) -> u32 {
-    u32::try_from(cluster.recoveries.ended(view, group).len()).unwrap_or(u32::MAX)
-}
-
-/// Says if this node may vote in a group.
-pub fn counts(cluster: &Cluster, view: &View, group: GroupId) -> bool {
-    let generation = generation(cluster, view, group);
-    // A recovery let the group begin anew here.
-    let began = |row: tidegate_cluster::recovery::Row| {
-        row.phase == phase::OPEN
-            && row.seed == cluster.me.0
-            && u32::try_from(row.ended.len()) == Ok(generation)
-    };
-    !cluster.admissions.waits(group, generation) || cluster.recoveries.row(group).is_some_and(began)
-}
-
-/// Why the node does not vote yet.
+/// The reason why the node does not vote yet.
 #[derive(Debug, thiserror::Error)]
-enum NotYet {
+enum Blocked {
     #[error(
         "a new cluster needs a `recovery_key` in the settings of its nodes: docs/recovery.md says how to make one"
     )]
@@ -227,77 +75,129 @@ enum NotYet {
     Store(#[from] StoreError),
 }
 
-/// Refuses a cluster key that the cluster refuses. One peer that takes the key is enough, so that a
-/// taken peer keeps no node from starting.
-async fn check_key(cluster: &Cluster) -> Result<(), StartError> {
+/// The reason why a node must not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartupError {
+    /// The peers reject this node's cluster key.
+    #[error("the other nodes have another one")]
+    WrongClusterKey,
+    /// A running node already uses this node's ID.
+    #[error("another node runs as {0}")]
+    DuplicateNode(NodeId),
+    /// The local store failed.
+    #[error(transparent)]
+    Store(#[from] StoreError),
+}
+
+/// Fails if the peers reject the cluster key. One peer that accepts it is enough, so that a
+/// compromised peer cannot keep a node from starting.
+async fn check_key(cluster: &Cluster) -> Result<(), StartupError> {
     let peers = cluster.peers.known();
     let asked = peers.iter().map(|peer| {
         let request = IntroduceRequest { node: cluster.me.0, ..IntroduceRequest::default() };
-        cluster.peers.call(*peer, START_MAX, |mut c| async move { c.introduce(request).await })
+        cluster.peers.call(
+            *peer,
+            STARTUP_TIMEOUT,
+            |mut c| async move { c.introduce(request).await },
+        )
     });
     let answers = join_all(asked).await;
     let refuses =
         |a: &Result<_, _>| matches!(a, Err(CallError::Status(s)) if s.message() == OTHER_KEY);
     if answers.iter().any(refuses) && !answers.iter().flatten().any(|answer| answer.knows) {
-        let (path, why) =
-            (cluster.config.cluster_key.clone(), "the other nodes have another one".to_owned());
-        return Err(StartError::ClusterKey { path, why });
+        return Err(StartupError::WrongClusterKey);
     }
     Ok(())
 }
 
-/// Asks at the start of a node if its store is the newest, and if its number is its own.
-pub async fn look(cluster: &Cluster) -> Result<(), StartError> {
-    // A new store asks once it knows the directory.
+/// Checks with the peers that the store is current and that the node's ID is not in use.
+pub async fn check_at_startup(
+    cluster: &Cluster,
+    admissions: &Admissions,
+    counters: &StoreCounters,
+) -> Result<(), StartupError> {
+    // A new store runs these checks once it knows the directory.
     if cluster.views.load().directory.cluster().is_none() {
         return check_key(cluster).await;
     }
-    match rollback_detection::compare(cluster).await {
-        Found::Runs => Err(StartError::Runs(cluster.me)),
-        Found::Older if cluster.admissions.is_settled() => {
+    match rollback_detection::check_store(cluster, counters).await {
+        StoreCheck::DuplicateNode => Err(StartupError::DuplicateNode(cluster.me)),
+        StoreCheck::RolledBack if admissions.is_settled() => {
             tracing::error!(
                 "this node's store was put back from an older copy: it votes again once the groups have taken it out and in"
             );
-            Ok(cluster.admissions.distrust().await?)
+            Ok(admissions.mark_rolled_back().await?)
         }
-        Found::Older | Found::Newest => Ok(()),
+        StoreCheck::RolledBack | StoreCheck::Current => Ok(()),
     }
 }
 
-/// Asks, as long as the node votes less than the directory says. Then it is done for good.
-pub async fn run(cluster: Arc<Cluster>) {
-    let mut said: Option<Duration> = None;
-    let began = cluster.platform.monotonic();
-    loop {
+/// Gets a new or restored store admitted to its Raft groups. Done once the node votes in all.
+pub(crate) struct VoterAdmission {
+    admissions: Arc<Admissions>,
+    counters: Arc<StoreCounters>,
+    /// The monotonic time of the last warning, or of the start.
+    last_warning: Duration,
+}
+
+impl VoterAdmission {
+    pub(crate) fn new(
+        cluster: &Cluster,
+        admissions: Arc<Admissions>,
+        counters: Arc<StoreCounters>,
+    ) -> Self {
+        Self { admissions, counters, last_warning: cluster.platform.monotonic() }
+    }
+}
+
+impl Controller for VoterAdmission {
+    const NAME: &'static str = "voter_admission";
+    const RETRY_DELAY: Duration = POLL_INTERVAL;
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        let (admissions, counters) = (&*self.admissions, &*self.counters);
         let view = cluster.views.load();
         let is_known = view.directory.cluster().is_some();
-        let waiting = cluster.admissions.waiting();
-        let done = match (cluster.admissions.is_new(), is_known) {
-            (true, true) => learn(&cluster).await,
-            (true, false) if leads_founding(&cluster) => found(&cluster).await,
-            (false, _) if !waiting.is_empty() => ask(&cluster, &view, &waiting).await,
-            (false, true) if !cluster.admissions.is_settled() => catch_up(&cluster, &view).await,
-            (false, true) => return,
+        let waiting = admissions.waiting();
+        let result = match (admissions.is_new(), is_known) {
+            (true, true) => learn(cluster, admissions, counters).await,
+            (true, false) if leads_bootstrap(cluster) => bootstrap(cluster, admissions).await,
+            (false, _) if !waiting.is_empty() => {
+                request_readmission(cluster, admissions, &view, &waiting).await
+            }
+            (false, true) if !admissions.is_settled() => {
+                catch_up(cluster, admissions, counters, &view).await
+            }
+            (false, true) => return Ok(Requeue::Done),
             (_, false) => Ok(()),
         };
         let now = cluster.platform.monotonic();
-        if let Err(why) = done
-            && now.saturating_sub(said.unwrap_or(began)) > SAY_EVERY
+        if let Err(why) = &result
+            && now.saturating_sub(self.last_warning) > WARN_INTERVAL
         {
             tracing::warn!(%why, "this node does not vote yet");
-            said = Some(now);
+            self.last_warning = now;
         }
-        tokio::time::sleep(ASK_EVERY).await;
+        match result {
+            Err(Blocked::Store(error)) => Err(error.into()),
+            // Waiting for peers is normal, and backing off would delay startup.
+            Ok(()) | Err(_) => Ok(Requeue::After(POLL_INTERVAL)),
+        }
+    }
+
+    fn log_error(&self, error: &ControllerError) {
+        // `reconcile` logs a rate-limited warning.
+        tracing::debug!(%error, "failed to persist the admission state");
     }
 }
 
-/// The first voter of the settings begins a new cluster; the others are told.
-fn first_founder(cluster: &Cluster) -> Option<u64> {
+/// Returns the lowest configured voter, which bootstraps a new cluster.
+fn bootstrap_node(cluster: &Cluster) -> Option<u64> {
     cluster.config.founding.as_ref()?.voters.iter().min().copied()
 }
 
-fn leads_founding(cluster: &Cluster) -> bool {
-    first_founder(cluster) == Some(cluster.me.0)
+fn leads_bootstrap(cluster: &Cluster) -> bool {
+    bootstrap_node(cluster) == Some(cluster.me.0)
 }
 
 async fn introduce(
@@ -307,52 +207,57 @@ async fn introduce(
 ) -> Option<IntroduceResponse> {
     let request = IntroduceRequest { node: cluster.me.0, ..request };
     let call =
-        cluster.peers.call(to, ANSWER_MAX, |mut c| async move { c.introduce(request).await });
+        cluster.peers.call(to, RESPONSE_TIMEOUT, |mut c| async move { c.introduce(request).await });
     call.await.inspect_err(|error| tracing::debug!(%to, %error, "an introduction")).ok()
 }
 
-/// Lets a new cluster begin, where every node of the settings says that it knows none.
-async fn found(cluster: &Cluster) -> Result<(), NotYet> {
+/// Bootstraps a cluster if no configured node knows an existing one.
+async fn bootstrap(cluster: &Cluster, admissions: &Admissions) -> Result<(), Blocked> {
     let peers = cluster.peers.known();
     let founders = cluster.config.founding.as_ref().map(|f| f.voters.clone()).unwrap_or_default();
-    // First everybody is asked, and only then somebody begins.
+    // Every node is queried before any is told to start.
     for begin in [false, true] {
         let guards = cluster.config.founding.as_ref().is_some_and(|founding| !founding.development);
         if begin && guards && cluster.recovery_key.is_none() {
-            return Err(NotYet::Unkeyed);
+            return Err(Blocked::Unkeyed);
         }
         let to = peers.iter().filter(|peer| !begin || founders.contains(&peer.0));
         let request = || IntroduceRequest { begin, ..IntroduceRequest::default() };
         let answers = to.map(|peer| async { (*peer, introduce(cluster, *peer, request()).await) });
         for (peer, answer) in join_all(answers).await {
             match answer {
-                None => return Err(NotYet::Silent(peer.0)),
-                Some(answer) if answer.knows => return Err(NotYet::Known(peer.0)),
+                None => return Err(Blocked::Silent(peer.0)),
+                Some(answer) if answer.knows => return Err(Blocked::Known(peer.0)),
                 Some(_) => {}
             }
         }
     }
-    cluster.admissions.write(Admission::default()).await?;
-    cluster.look_again.notify_one();
+    admissions.write(Admission::default()).await?;
+    cluster.reconcile_now.notify_one();
     Ok(())
 }
 
-/// Reads in the directory, as a quorum has it, where the node votes already.
-async fn learn(cluster: &Cluster) -> Result<(), NotYet> {
-    let confirmed = cluster.read_index(GroupId::DIRECTORY, ANSWER_MAX).await;
-    let confirmed = confirmed.map_err(|_| NotYet::Unconfirmed)?;
-    let view = cluster.views.covering(&confirmed, ANSWER_MAX).await.ok_or(NotYet::Unconfirmed)?;
-    // Else the groups would take out the node that has the number by right.
-    let found = rollback_detection::compare(cluster).await;
-    if found == Found::Runs {
-        // The next start knows the directory, and ends with the reason.
+/// Reads from a quorum of the directory where this node is already a voter.
+async fn learn(
+    cluster: &Cluster,
+    admissions: &Admissions,
+    counters: &StoreCounters,
+) -> Result<(), Blocked> {
+    let confirmed = cluster.read_index(GroupId::DIRECTORY, RESPONSE_TIMEOUT).await;
+    let confirmed = confirmed.map_err(|_| Blocked::Unconfirmed)?;
+    let view =
+        cluster.views.covering(&confirmed, RESPONSE_TIMEOUT).await.ok_or(Blocked::Unconfirmed)?;
+    // Otherwise the groups would remove the node that legitimately has this ID.
+    let found = rollback_detection::check_store(cluster, counters).await;
+    if found == StoreCheck::DuplicateNode {
+        // The next start knows the directory, and fails with the reason.
         cluster.status.send_replace(NodeStatus::Void);
-        return Err(NotYet::Runs);
+        return Err(Blocked::Runs);
     }
     let votes = view.directory.placements().filter(|p| p.speakers().any(|n| n == cluster.me.0));
     let waiting = |group: u32| Waiting {
         group,
-        generation: generation(cluster, &view, GroupId(group)),
+        generation: cluster.generation(&view, GroupId(group)),
         out: false,
     };
     let older: Vec<Waiting> = votes.map(|p| waiting(p.group)).collect();
@@ -362,18 +267,18 @@ async fn learn(cluster: &Cluster) -> Result<(), NotYet> {
             "this node votes in the cluster, and its store is new: it was replaced, or lost"
         );
     }
-    // Clients know a node that had a store before: it must not answer them from half a state.
-    let copied = cluster.admissions.row.read().copied || found == Found::Older;
-    cluster.admissions.write(Admission { new: false, older, behind: true, copied }).await?;
-    cluster.look_again.notify_one();
+    // Clients already know a node that had a store, so it must not serve a partial state.
+    let copied = admissions.state().copied || found == StoreCheck::RolledBack;
+    admissions.write(Admission { new: false, older, behind: true, copied }).await?;
+    cluster.reconcile_now.notify_one();
     Ok(())
 }
 
-/// True once every group was fresh here. A group with voters of its own holds up only its own accounts:
-/// one node that was taken, or one lost region, must not keep this node from serving all others.
-fn has_heard_all(cluster: &Cluster, view: &View) -> bool {
+/// Returns true once every group has been fresh here. A group with its own voters only blocks its
+/// own accounts, so that a compromised node or a lost region cannot block all others.
+fn is_caught_up(cluster: &Cluster, admissions: &Admissions, view: &View) -> bool {
     let (fresh, now) = (cluster.gossip.freshness.load(), cluster.platform.monotonic());
-    let serves = !cluster.admissions.lacks();
+    let serves = !admissions.is_incomplete();
     let is_unheard = |placement: &&Placement| {
         let group = GroupId(placement.group);
         (!serves || view.unheard.contains(&group))
@@ -393,27 +298,37 @@ fn has_heard_all(cluster: &Cluster, view: &View) -> bool {
     }
     let is_done = waiting().next().is_none();
     if !is_done {
-        cluster.admissions.lacks.store(false, Ordering::Release);
+        admissions.set_incomplete(false);
     }
     is_done
 }
 
-/// Ends the doubt once the store has what it lacked.
-async fn catch_up(cluster: &Cluster, view: &View) -> Result<(), NotYet> {
-    if cluster.admissions.row.read().copied && !has_heard_all(cluster, view) {
-        return Err(NotYet::Behind);
+/// Completes the admission once the store has caught up.
+async fn catch_up(
+    cluster: &Cluster,
+    admissions: &Admissions,
+    counters: &StoreCounters,
+    view: &View,
+) -> Result<(), Blocked> {
+    if admissions.state().copied && !is_caught_up(cluster, admissions, view) {
+        return Err(Blocked::Behind);
     }
-    rollback_detection::go_on(cluster).await?;
-    let row = cluster.admissions.row.read().clone();
-    cluster.admissions.write(Admission { behind: false, copied: false, ..row }).await?;
+    rollback_detection::skip_ahead(cluster, counters).await?;
+    let row = admissions.state();
+    admissions.write(Admission { behind: false, copied: false, ..row }).await?;
     Ok(())
 }
 
-/// Asks the other voters of the groups in which this node waits.
-async fn ask(cluster: &Cluster, view: &View, waiting: &[GroupId]) -> Result<(), NotYet> {
-    // A recovery has begun the group anew: nothing that the node once said counts there.
-    if let Some(group) = waiting.iter().find(|group| counts(cluster, view, **group)) {
-        return Ok(cluster.admissions.settle(*group, false).await?);
+/// Asks the other voters to remove this node from the groups in which it waits.
+async fn request_readmission(
+    cluster: &Cluster,
+    admissions: &Admissions,
+    view: &View,
+    waiting: &[GroupId],
+) -> Result<(), Blocked> {
+    // A recovery started a new generation, in which the node's earlier votes do not count.
+    if let Some(group) = waiting.iter().find(|group| admissions.may_vote(cluster, view, **group)) {
+        return Ok(admissions.settle(*group, false).await?);
     }
     let mut voters: BTreeMap<GroupId, BTreeSet<NodeId>> = BTreeMap::new();
     for group in waiting {
@@ -441,40 +356,41 @@ async fn ask(cluster: &Cluster, view: &View, waiting: &[GroupId]) -> Result<(), 
             .placement(group)
             .is_some_and(|p| p.speakers().any(|n| n == cluster.me.0));
         let heard = view.positions.get(cluster.origin(group)) > 0;
-        // Where nobody has anything of a group, nothing can be lost of it.
+        // If no voter has any data for the group, none can be lost.
         let is_empty = !voters.is_empty() && !heard && said(|a| &a.empty) == voters.len();
         if said(|a| &a.out) > 0 || !votes {
-            cluster.admissions.settle(group, true).await?;
+            admissions.settle(group, true).await?;
             tracing::info!(%group, "this node begins in the group with nothing");
         } else if is_empty {
-            cluster.admissions.settle(group, false).await?;
+            admissions.settle(group, false).await?;
         } else {
             left.push(group.to_string());
             continue;
         }
-        cluster.look_again.notify_one();
+        cluster.reconcile_now.notify_one();
     }
-    if left.is_empty() { Ok(()) } else { Err(NotYet::Waiting(left.join(", "))) }
+    if left.is_empty() { Ok(()) } else { Err(Blocked::Waiting(left.join(", "))) }
 }
 
-/// Answers a node whose store is new.
+/// Handles the request of a node whose store is new.
 ///
 /// # Errors
-/// It asks this node to begin a cluster, and may not.
-pub async fn answer(
+/// The peer asks this node to bootstrap a cluster, and is not the node that may do so.
+pub async fn handle(
     cluster: &Cluster,
+    admissions: &Admissions,
     request: IntroduceRequest,
 ) -> Result<IntroduceResponse, Status> {
     let view = cluster.views.load();
     let running: Vec<_> = cluster.groups.read().values().cloned().collect();
     let knows = view.directory.cluster().is_some() || running.iter().any(Group::has_begun);
-    if request.begin && !knows && cluster.admissions.is_new() {
-        if first_founder(cluster) != Some(request.node) {
+    if request.begin && !knows && admissions.is_new() {
+        if bootstrap_node(cluster) != Some(request.node) {
             return Err(Status::permission_denied("another node begins the cluster"));
         }
-        let begun = cluster.admissions.write(Admission::default()).await;
+        let begun = admissions.write(Admission::default()).await;
         begun.map_err(|e| Status::unavailable(e.to_string()))?;
-        cluster.look_again.notify_one();
+        cluster.reconcile_now.notify_one();
     }
     let speaks = |group: &GroupId| {
         let placement = view.directory.placement(*group);
@@ -484,7 +400,7 @@ pub async fn answer(
     let asked = asked.into_iter().filter(speaks).filter_map(|group| cluster.group(group));
     let answers = asked.map(|group| async move {
         let out = if group.is_leading() {
-            let taken_out = group.take_out(NodeId(request.node), ANSWER_MAX).await;
+            let taken_out = group.take_out(NodeId(request.node), RESPONSE_TIMEOUT).await;
             let log =
                 |error: &_| tracing::info!(group = %group.id(), %error, "a voter with a new store");
             taken_out.inspect_err(log).is_ok()

@@ -1,15 +1,16 @@
-//! Changes of voters: the leader of each group brings it to what the directory says.
+//! Changes each Raft group's voters to match the directory, on the group's leader.
 //!
-//! The directory names who shall vote, and who leaves. Until the change is settled both may speak in the group. Who is new learns
-//! first; then the voters change by joint consensus; then the leader says in the directory that it is done. Who left goes on learning
-//! until it knows that, and takes the group from gossip from then on.
+//! The directory lists the desired and the outgoing voters; both are members until the change is
+//! settled. New voters catch up as learners, the voters change by joint consensus, and the leader
+//! records the completion in the directory. A removed voter stays a learner until it knows that,
+//! and then follows the group by gossip.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
-    sync::Arc,
     time::Duration,
 };
 
+use tidegate_cluster::{Cluster, gossip::Input};
 use tidegate_consensus::{Group, MembershipError};
 use tidegate_model::{
     Command, Envelope,
@@ -19,12 +20,15 @@ use tidegate_model::{
 use tidegate_replica::{GroupId, NodeId};
 use tokio::sync::oneshot;
 
-use tidegate_cluster::{cluster::Cluster, gossip::Input};
+use crate::{
+    error::ControllerError,
+    runner::{Controller, Requeue},
+};
 
-/// How often each leader looks.
-const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// How long one step may take before the leader looks again.
-const STEP_MAX: Duration = Duration::from_secs(10);
+/// The delay between passes.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// The timeout of one step.
+const STEP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// For each Raft group, its last completed membership change and a directory position that
 /// includes the completion.
@@ -46,12 +50,19 @@ impl SettledPositions {
     }
 }
 
-/// Carries out changes of voters, as long as the node lives.
-pub async fn run(cluster: Arc<Cluster>) {
-    let mut settled = SettledPositions::default();
-    loop {
-        tokio::time::sleep(LOOK_EVERY).await;
-        step(&cluster, &mut settled).await;
+/// Applies voter changes to the Raft groups that this node leads.
+#[derive(Default)]
+pub(crate) struct Voters {
+    settled: SettledPositions,
+}
+
+impl Controller for Voters {
+    const NAME: &'static str = "voters";
+    const INITIAL_DELAY: Duration = POLL_INTERVAL;
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        step(cluster, &mut self.settled).await;
+        Ok(Requeue::After(POLL_INTERVAL))
     }
 }
 
@@ -63,17 +74,17 @@ async fn step(cluster: &Cluster, settled: &mut SettledPositions) {
         let Some(group) = cluster.group(GroupId(placement.group)).filter(Group::is_leading) else {
             continue;
         };
-        // The directory still names the voters that were lost. With them the group would never have a quorum again.
+        // The directory still lists the lost voters, with which there would be no quorum.
         if cluster.recoveries.under_way(&view, group.id()).is_some() {
             continue;
         }
         steps.push(keep(cluster, group, placement, settled.observe(placement, directory)));
     }
-    // A new voter may learn for long, and holds up no other group.
+    // A new voter may take long to catch up, and must not delay other groups.
     futures::future::join_all(steps).await;
 }
 
-/// Keeps the voters of a group that this node leads as the directory says.
+/// Reconciles the voters of a group that this node leads.
 async fn keep(cluster: &Cluster, group: Group, placement: &Placement, settled: Option<u64>) {
     let done = async {
         let Some(settled) = settled else { return change(cluster, &group, placement).await };
@@ -85,7 +96,7 @@ async fn keep(cluster: &Cluster, group: Group, placement: &Placement, settled: O
     }
 }
 
-/// Takes voters in again that were taken out because they had lost their store.
+/// Adds back voters that were removed because they had lost their store.
 async fn restore(
     cluster: &Cluster,
     group: &Group,
@@ -96,15 +107,16 @@ async fn restore(
     if wanted.is_subset(&voters) {
         return Ok(());
     }
-    // Who leads may know less of the directory than who led before.
-    let confirmed = cluster.read_index(GroupId::DIRECTORY, STEP_MAX).await;
+    // This leader's directory may be older than the previous leader's.
+    let confirmed = cluster.read_index(GroupId::DIRECTORY, STEP_TIMEOUT).await;
     let refused = |why: String| MembershipError::Refused(why);
     let confirmed = confirmed.map_err(|e| refused(e.to_string()))?;
-    let view = cluster.views.covering(&confirmed, STEP_MAX).await.ok_or(MembershipError::Late)?;
+    let view =
+        cluster.views.covering(&confirmed, STEP_TIMEOUT).await.ok_or(MembershipError::Late)?;
     if view.directory.placement(group.id()) != Some(placement) {
         return Ok(());
     }
-    group.change_voters(&wanted, STEP_MAX).await?;
+    group.change_voters(&wanted, STEP_TIMEOUT).await?;
     tracing::info!(group = %group.id(), ?wanted, "all voters vote again");
     Ok(())
 }
@@ -123,11 +135,11 @@ async fn change(
     if !wanted.contains(&cluster.me)
         && let Some(heir) = heir
     {
-        // Whoever stays leads the change, so that nobody commits what it does not count for.
+        // A remaining voter leads the change, so the leader always counts towards the quorum.
         let handed = group.transfer_leader(heir).await;
         return handed.map_err(|e| MembershipError::Refused(e.to_string()));
     }
-    if !group.change_voters(&wanted, STEP_MAX).await? {
+    if !group.change_voters(&wanted, STEP_TIMEOUT).await? {
         tracing::info!(group = %group.id(), ?wanted, "the voters are changed");
     }
     let caller = CallerRef { kind: caller_kind::SYSTEM, ..CallerRef::default() };
@@ -137,12 +149,12 @@ async fn change(
         command: Some(Command::VotersChanged(done)),
         ..Envelope::default()
     };
-    let told = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_MAX).await;
+    let told = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await;
     told.map(drop).map_err(|e| MembershipError::Refused(e.to_string()))
 }
 
-/// Stops feeding those who left. They hear of everything by gossip; but of the directory's own voters only from the directory, so that
-/// they are fed until they have heard that they left.
+/// Stops replicating to former voters. Those of the directory can learn of their removal only from
+/// its log, so they are kept until they have.
 async fn forget(
     cluster: &Cluster,
     group: &Group,
@@ -160,12 +172,12 @@ async fn forget(
         let Ok(status) = status.await else { return Ok(()) };
         let knows = |node: &NodeId| {
             let peer = status.peers.iter().find(|p| p.node == *node);
-            // Who is no member any more is not waited for.
+            // A node that has left the cluster is not waited for.
             peer.is_none_or(|p| p.published.get(cluster.origin(GroupId::DIRECTORY)) >= settled)
         };
         left.retain(knows);
     }
-    if left.is_empty() { Ok(()) } else { group.forget_learners(&left, STEP_MAX).await }
+    if left.is_empty() { Ok(()) } else { group.forget_learners(&left, STEP_TIMEOUT).await }
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! The node that an operator asks carries a recovery out at all nodes that it reaches.
+//! Coordinates a recovery across all reachable nodes, from the node that the operator asked.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -6,6 +6,8 @@ use std::{
     time::Duration,
 };
 
+use tidegate_cluster::recovery::is_distrusted_voter;
+use tidegate_cluster::{Cluster, forks};
 use tidegate_model::{
     CallerRef, Command, Envelope,
     recovery::{RecoverGroups, Recovered},
@@ -18,34 +20,45 @@ use tidegate_replica::{Clock, GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
 
 use super::{
+    RecoveryLock,
     order::{self, Signed},
     plan::{GroupPlan, Said, Source, branches, plan},
     steps,
 };
-use tidegate_cluster::recovery::is_distrusted_voter;
-use tidegate_cluster::{cluster::Cluster, forks};
+use crate::admissions::Admissions;
 
-/// How long a node has to answer that is asked how it stands; one that does not counts as lost.
+/// The timeout of a state query. A node that exceeds it counts as lost.
 const LOOK_MAX: Duration = Duration::from_secs(3);
-/// How long a node has for a step.
-const STEP_MAX: Duration = Duration::from_secs(20);
-/// How long those that answer have to come to the same place.
+/// The timeout of a step on one node.
+const STEP_TIMEOUT: Duration = Duration::from_secs(20);
+/// How long the reachable nodes have to reach the same position.
 const CATCH_UP_MAX: Duration = Duration::from_secs(30);
-/// Pause between two looks.
+/// The delay between two state queries.
 const PAUSE: Duration = Duration::from_millis(200);
-/// How long the directory has to begin anew.
+/// How long the directory has to elect a leader again.
 const BEGIN_MAX: Duration = Duration::from_secs(20);
 
-/// What the operator wants.
+/// An operator's request to recover the cluster.
 #[derive(Clone, Debug)]
-pub struct Wanted {
+pub struct RecoveryRequest {
+    /// The voters of the recovered Raft groups.
     pub voters: Vec<u64>,
+    /// The operator.
     pub caller: CallerRef,
+    /// The idempotency key.
     pub request_id: String,
+    /// The admin command signed with the recovery key, if the cluster has one.
     pub signed: Signed,
 }
 
-/// What nodes say of all groups.
+/// The node that coordinates the recovery.
+struct Coordinator<'a> {
+    cluster: &'a Cluster,
+    admissions: &'a Admissions,
+    lock: &'a RecoveryLock,
+}
+
+/// The states of all groups, as the nodes report them.
 struct Survey {
     /// By group.
     said: BTreeMap<u32, Said>,
@@ -57,9 +70,9 @@ fn not_ready(message: String) -> ServiceError {
     ServiceError::new(Reason::NotReady, message)
 }
 
-/// One step at one node.
+/// Runs one step on one node.
 async fn step(
-    cluster: &Cluster,
+    local: &Coordinator<'_>,
     node: u64,
     step: RecoveryStep,
     groups: Vec<RecoverGroup>,
@@ -67,27 +80,30 @@ async fn step(
 ) -> Result<Vec<RecoveryState>, String> {
     let Signed { order, signature: order_signature } = signed.clone();
     let request = RecoverRequest { step: step.into(), groups, order, order_signature };
-    let answer = if node == cluster.me.0 {
-        steps::answer(cluster, request).await.map_err(|e| e.message().to_owned())
+    let answer = if node == local.cluster.me.0 {
+        steps::handle(local.cluster, local.admissions, local.lock, request)
+            .await
+            .map_err(|e| e.message().to_owned())
     } else {
-        let patience = if step == RecoveryStep::Look { LOOK_MAX } else { STEP_MAX };
-        let call = cluster
+        let timeout = if step == RecoveryStep::Look { LOOK_MAX } else { STEP_TIMEOUT };
+        let call = local
+            .cluster
             .peers
-            .call(NodeId(node), patience, |mut c| async move { c.recover(request).await });
+            .call(NodeId(node), timeout, |mut c| async move { c.recover(request).await });
         call.await.map_err(|e| e.to_string())
     };
     answer.map(|answer| answer.groups)
 }
 
-/// The step at several nodes at once. The first refusal ends it.
+/// Runs a step on several nodes concurrently, and fails on the first rejection.
 async fn everywhere(
-    cluster: &Cluster,
+    local: &Coordinator<'_>,
     kind: RecoveryStep,
     of: BTreeMap<u64, Vec<RecoverGroup>>,
     signed: &Signed,
 ) -> Result<(), ServiceError> {
     let steps = of.into_iter().map(|(node, groups)| async move {
-        let states = step(cluster, node, kind, groups, signed).await;
+        let states = step(local, node, kind, groups, signed).await;
         let states =
             states.map_err(|why| not_ready(format!("n{node} does not go along: {why}")))?;
         match states.into_iter().find(|s| !s.refusal.is_empty()) {
@@ -98,11 +114,11 @@ async fn everywhere(
     futures::future::try_join_all(steps).await.map(drop)
 }
 
-async fn survey(cluster: &Cluster) -> Survey {
-    let view = cluster.views.load();
+async fn survey(local: &Coordinator<'_>) -> Survey {
+    let view = local.cluster.views.load();
     let nodes: Vec<u64> = view.directory.nodes().map(|n| n.id).collect();
     let looks = nodes.iter().map(|node| async move {
-        (*node, step(cluster, *node, RecoveryStep::Look, Vec::new(), &Signed::default()).await)
+        (*node, step(local, *node, RecoveryStep::Look, Vec::new(), &Signed::default()).await)
     });
     let mut survey = Survey { said: BTreeMap::new(), reached: BTreeSet::new(), lost: Vec::new() };
     for (node, answer) in futures::future::join_all(looks).await {
@@ -129,14 +145,14 @@ async fn plans(cluster: &Cluster, survey: &Survey, voters: &[u64]) -> Vec<GroupP
     let found = view.directory.placements().filter_map(|placement| {
         let said = survey.said.get(&placement.group).unwrap_or(&none);
         let mut plan = plan(placement, said, voters)?;
-        // A halted node passes on and takes the last state that such a voter has signed.
+        // A halted node forwards and accepts the last state that such a voter signed.
         if plan.lost_voters.iter().any(|n| is_distrusted_voter(&view, GroupId(plan.group), *n)) {
             plan.survivors = said.keys().copied().collect();
         }
         Some(plan)
     });
     let found: Vec<GroupPlan> = found.collect();
-    // Where only the way from here to its voters is broken, another may still reach them; each node looks once more for itself.
+    // The voters may be unreachable only from here, so each node also checks for itself.
     let works = found.iter().map(|plan| async {
         plan.source != Source::Before
             && cluster.read_index(GroupId(plan.group), LOOK_MAX).await.is_ok()
@@ -149,7 +165,7 @@ fn names(nodes: &[u64]) -> String {
     nodes.iter().map(|n| format!("n{n}")).collect::<Vec<_>>().join(", ")
 }
 
-/// Refuses while nodes of both sides of a fork answer. The operator chooses, never the program.
+/// Fails while nodes on both sides of a fork are reachable: the operator must choose.
 fn check_one_history(survey: &Survey) -> Result<(), ServiceError> {
     let mut all = survey.said.iter().map(|(group, said)| (group, branches(said)));
     let Some((group, branches)) = all.find(|(_, branches)| branches.len() > 1) else {
@@ -164,7 +180,7 @@ fn check_one_history(survey: &Survey) -> Result<(), ServiceError> {
     Err(ServiceError::new(Reason::ValidationError, message))
 }
 
-/// What may be lost, for people.
+/// Describes the possible data loss for the operator.
 fn losses(cluster: &Cluster, plans: &[GroupPlan], lost: &[u64]) -> Vec<String> {
     let mut losses = Vec::new();
     for fork in forks::describe(cluster) {
@@ -219,7 +235,7 @@ fn losses(cluster: &Cluster, plans: &[GroupPlan], lost: &[u64]) -> Vec<String> {
     losses
 }
 
-fn envelope(wanted: &Wanted, plans: &[GroupPlan], lost: &[u64]) -> Envelope {
+fn envelope(wanted: &RecoveryRequest, plans: &[GroupPlan], lost: &[u64]) -> Envelope {
     let recovered = |plan: &GroupPlan| Recovered {
         group: plan.group,
         generation: plan.generation,
@@ -271,16 +287,16 @@ fn response(
     }
 }
 
-/// Refuses before anything is changed what this node itself would not go along with.
+/// Validates the signed command locally, before anything is changed.
 fn check_order(
     cluster: &Cluster,
-    wanted: &Wanted,
+    wanted: &RecoveryRequest,
     plans: &[GroupPlan],
 ) -> Result<(), ServiceError> {
     let Some(key) = &cluster.recovery_key else { return Ok(()) };
     let view = cluster.views.load();
-    let cluster = view.directory.cluster().map(|c| c.id.as_str()).unwrap_or_default();
-    let allowed = order::read(key, cluster, cluster.platform.real_wall(), &wanted.signed);
+    let cluster_id = Cluster::cluster_id(&view);
+    let allowed = order::read(key, &cluster_id, cluster.platform.real_wall(), &wanted.signed);
     let allowed = allowed.and_then(|order| {
         order::names(&order, &wanted.voters)?;
         plans.iter().try_for_each(|plan| {
@@ -292,20 +308,23 @@ fn check_order(
     })
 }
 
-/// Plans a recovery, and carries it out where that is wanted. Where it is cut short it is asked for again.
+/// Plans a recovery, and runs it if `execute` is set. An interrupted one can be retried.
 pub async fn recover(
     cluster: Arc<Cluster>,
-    wanted: Wanted,
+    admissions: Arc<Admissions>,
+    lock: Arc<RecoveryLock>,
+    wanted: RecoveryRequest,
     execute: bool,
 ) -> Result<RecoverClusterResponse, ServiceError> {
-    let survey = survey(&cluster).await;
+    let local = Coordinator { cluster: &cluster, admissions: &admissions, lock: &lock };
+    let survey = survey(&local).await;
     check_one_history(&survey)?;
     let mut plans = plans(&cluster, &survey, &wanted.voters).await;
     if plans.is_empty() {
         let message = "every group has more than half of its voters, or nobody has anything of it: there is nothing to recover";
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
-    // As the directory will judge it, once nothing can be undone any more.
+    // Dry-run the final command now, because the steps before it cannot be undone.
     let mut directory = cluster.views.load().directory.clone();
     let envelope_now = envelope(&wanted, &plans, &survey.lost);
     directory.apply(0, 0, &envelope_now).outcome.into_result()?;
@@ -314,23 +333,23 @@ pub async fn recover(
     }
     check_order(&cluster, &wanted, &plans)?;
     tracing::warn!(groups = plans.len(), lost = ?survey.lost, "groups whose voters are lost are being recovered");
-    halt(&cluster, &mut plans, &wanted.signed).await?;
-    level(&cluster, &survey.reached, &mut plans).await?;
-    close(&cluster, &survey.reached, &plans, &wanted.signed).await?;
-    open(&cluster, &plans, &wanted.signed).await?;
+    halt(&local, &mut plans, &wanted.signed).await?;
+    level(&local, &survey.reached, &mut plans).await?;
+    close(&local, &survey.reached, &plans, &wanted.signed).await?;
+    open(&local, &plans, &wanted.signed).await?;
     let begun = cluster.read_index(GroupId::DIRECTORY, BEGIN_MAX).await;
     begun
         .map_err(|e| not_ready(format!("the directory has not begun anew yet: {e}; ask again")))?;
     let said = envelope(&wanted, &plans, &survey.lost);
     let (index, _) = cluster.propose(GroupId::DIRECTORY, &said, BEGIN_MAX).await?;
     let position = Clock::from_iter([(cluster.origin(GroupId::DIRECTORY), index)]);
-    let _heard_soon = cluster.views.covering(&position, STEP_MAX).await;
+    let _heard_soon = cluster.views.covering(&position, STEP_TIMEOUT).await;
     Ok(response(&cluster, &plans, &survey.lost, true))
 }
 
-/// The voters that survive speak no more; the log of one of them is harvested, where nobody contradicts it.
+/// Halts the surviving voters, and harvests one of their logs unless a node contradicts it.
 async fn halt(
-    cluster: &Cluster,
+    local: &Coordinator<'_>,
     plans: &mut [GroupPlan],
     signed: &Signed,
 ) -> Result<(), ServiceError> {
@@ -343,7 +362,7 @@ async fn halt(
             halts.entry(*survivor).or_default().push(named.clone());
         }
     }
-    everywhere(cluster, RecoveryStep::Halt, halts, signed).await?;
+    everywhere(local, RecoveryStep::Halt, halts, signed).await?;
     let mut harvests: BTreeMap<u64, Vec<RecoverGroup>> = BTreeMap::new();
     for plan in plans.iter().filter(|p| p.source == Source::Log) {
         let (position, digest) = plan.check.clone().unwrap_or_default();
@@ -352,7 +371,7 @@ async fn halt(
         harvests.entry(plan.seed).or_default().push(named);
     }
     for (node, named) in harvests {
-        let states = step(cluster, node, RecoveryStep::Harvest, named, signed).await;
+        let states = step(local, node, RecoveryStep::Harvest, named, signed).await;
         let states =
             states.map_err(|why| not_ready(format!("n{node} does not go along: {why}")))?;
         for state in states.iter().filter(|s| !s.refusal.is_empty()) {
@@ -368,15 +387,15 @@ async fn halt(
     Ok(())
 }
 
-/// Waits until all that answer have the same of each group: what the one has that begins it anew.
+/// Waits until all reachable nodes have the same state of each group as its seed.
 async fn level(
-    cluster: &Cluster,
+    local: &Coordinator<'_>,
     reached: &BTreeSet<u64>,
     plans: &mut [GroupPlan],
 ) -> Result<(), ServiceError> {
-    let end = cluster.platform.monotonic() + CATCH_UP_MAX;
+    let end = local.cluster.platform.monotonic() + CATCH_UP_MAX;
     loop {
-        let now = survey(cluster).await;
+        let now = survey(local).await;
         if let Some(gone) = reached.difference(&now.reached).next() {
             return Err(not_ready(format!("n{gone} does not answer any more; ask again")));
         }
@@ -404,7 +423,7 @@ async fn level(
                 lagging.map(|(node, s)| (plan.group, *node, s.published, plan.base)).or(behind);
         }
         let Some((group, node, at, base)) = behind else { return Ok(()) };
-        if cluster.platform.monotonic() >= end {
+        if local.cluster.platform.monotonic() >= end {
             return Err(not_ready(format!(
                 "n{node} has g{group} up to {at} and does not come to {base}: ask again, or stop that node if it is to count as lost"
             )));
@@ -413,7 +432,7 @@ async fn level(
     }
 }
 
-/// Where a group's generations end by a plan.
+/// Returns the ends of a group's generations after the plan is applied.
 fn ended(cluster: &Cluster, plan: &GroupPlan) -> Vec<u64> {
     let view = cluster.views.load();
     let placement = view.directory.placement(GroupId(plan.group));
@@ -422,28 +441,32 @@ fn ended(cluster: &Cluster, plan: &GroupPlan) -> Vec<u64> {
 }
 
 async fn close(
-    cluster: &Cluster,
+    local: &Coordinator<'_>,
     reached: &BTreeSet<u64>,
     plans: &[GroupPlan],
     signed: &Signed,
 ) -> Result<(), ServiceError> {
     let named = |plan: &GroupPlan| RecoverGroup {
         group: plan.group,
-        ended: ended(cluster, plan),
+        ended: ended(local.cluster, plan),
         seed: plan.seed,
         ..RecoverGroup::default()
     };
     let all: Vec<RecoverGroup> = plans.iter().map(named).collect();
     let of = reached.iter().map(|node| (*node, all.clone())).collect();
-    everywhere(cluster, RecoveryStep::Close, of, signed).await
+    everywhere(local, RecoveryStep::Close, of, signed).await
 }
 
-async fn open(cluster: &Cluster, plans: &[GroupPlan], signed: &Signed) -> Result<(), ServiceError> {
+async fn open(
+    local: &Coordinator<'_>,
+    plans: &[GroupPlan],
+    signed: &Signed,
+) -> Result<(), ServiceError> {
     let mut opens: BTreeMap<u64, Vec<RecoverGroup>> = BTreeMap::new();
     for plan in plans {
-        let (group, ended) = (plan.group, ended(cluster, plan));
+        let (group, ended) = (plan.group, ended(local.cluster, plan));
         let named = RecoverGroup { group, ended, ..RecoverGroup::default() };
         opens.entry(plan.seed).or_default().push(named);
     }
-    everywhere(cluster, RecoveryStep::Open, opens, signed).await
+    everywhere(local, RecoveryStep::Open, opens, signed).await
 }

@@ -1,5 +1,5 @@
-//! What operators allow: an order that the recovery key signs. Where the settings name that key no step of a recovery is taken without one,
-//! whoever of the cluster asks for it.
+//! Admin commands signed with the recovery key. If that key is configured, every recovery step
+//! needs one, whichever node requests it.
 
 use bytes::Bytes;
 use prost::Message;
@@ -8,27 +8,27 @@ use tidegate_policy::UnixMillis;
 use tidegate_proto::membership::v1::RecoveryOrder;
 use tidegate_replica::NodeId;
 
-/// Longest time that an order may be good for, in milliseconds.
+/// The longest validity of a command, in milliseconds.
 const VALID_MAX: u64 = 24 * 3_600_000;
 
-/// An order as it travels. Without a signature there is none.
+/// A signed command in wire format. An empty signature means that there is none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Signed {
     /// A [`RecoveryOrder`].
     pub order: Bytes,
-    /// By the recovery key.
+    /// The signature by the recovery key.
     pub signature: Bytes,
 }
 
 impl Signed {
-    /// Whether there is an order at all.
+    /// Returns true if a command is present.
     pub fn is_there(&self) -> bool {
         !self.signature.is_empty()
     }
 }
 
-/// Reads an order that the recovery key has signed for this cluster, however long ago.
-pub fn verify(
+/// Verifies the signature and cluster of a command, but not its expiry.
+pub(crate) fn verify(
     key: &[u8; PUBLIC_KEY_BYTES],
     cluster: &str,
     signed: &Signed,
@@ -47,8 +47,8 @@ pub fn verify(
     Ok(order)
 }
 
-/// Reads an order that is good now; why it is none, for people.
-pub fn read(
+/// Verifies a command, including its expiry. The error is a message for the operator.
+pub(crate) fn read(
     key: &[u8; PUBLIC_KEY_BYTES],
     cluster: &str,
     now: UnixMillis,
@@ -64,12 +64,12 @@ pub fn read(
     Ok(order)
 }
 
-/// Whether an order names these voters and no others. Why not, for people.
-pub fn names(order: &RecoveryOrder, voters: &[u64]) -> Result<(), String> {
+/// Checks that a command names exactly these voters.
+pub(crate) fn names(order: &RecoveryOrder, voters: &[u64]) -> Result<(), String> {
     if order.voters == voters { Ok(()) } else { Err("the order names other voters".to_owned()) }
 }
 
-/// Whether an order allows that a group's generation ends; `seed`: and who begins the next one. Why not, for people.
+/// Checks that a command allows ending this generation and, if given, `seed` starting the next.
 pub(crate) fn allows(
     order: &RecoveryOrder,
     group: u32,
@@ -145,7 +145,7 @@ mod tests {
             assert_eq!(allows(&order, 1, 2, seed.map(NodeId)), Ok(()));
         }
         assert!(allows(&order, 1, 2, Some(NodeId(8))).unwrap_err().contains("let n8 begin g1"));
-        // Once it was carried out the group is in another generation.
+        // After the recovery, the group is in another generation.
         assert!(allows(&order, 1, 3, None).unwrap_err().contains("generation 3"));
         assert!(allows(&order, 2, 2, None).unwrap_err().contains("g2"));
         assert_eq!(names(&order, &[4, 6, 7]), Ok(()));

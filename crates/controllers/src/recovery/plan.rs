@@ -1,21 +1,21 @@
-//! What is to be done about groups whose voters are lost: from what nodes say to a plan, without waiting for anything.
+//! Pure planning of a recovery, from the states that the reachable nodes report.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use tidegate_model::record::Placement;
 use tidegate_proto::peer::v1::RecoveryState;
 
-/// What nodes that answered said of one group, by node.
+/// The reported states of one group, by node.
 pub(super) type Said = BTreeMap<u64, RecoveryState>;
 
 /// Where the base of a group comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Source {
-    /// The log of a voter that survives.
+    /// The log of a surviving voter.
     Log,
-    /// What gossip has brought.
+    /// State replicated by gossip.
     Gossip,
-    /// An earlier try, which came as far as closing the group.
+    /// An earlier attempt that got as far as closing the group.
     Before,
 }
 
@@ -25,23 +25,24 @@ pub(super) struct GroupPlan {
     pub(super) group: u32,
     /// The generation that ends.
     pub(super) generation: u32,
-    /// Log index of its last entry that is kept. Of a log it is where that ends; halting it changes nothing of that.
+    /// The index of the last entry that is kept. For a log this is its end, even after halting.
     pub(super) base: u64,
-    /// Who begins the next one.
+    /// The node that starts the next generation.
     pub(super) seed: u64,
     pub(super) source: Source,
-    /// Voters that do not answer, and those whose stores have forgotten.
+    /// Voters that are unreachable or have lost their store.
     pub(super) lost_voters: Vec<u64>,
-    /// Voters that answer, and must speak no more.
+    /// Reachable voters, which must be halted.
     pub(super) survivors: Vec<u64>,
-    /// Where the log goes on behind what another node has: that position and the digest of the state there. The log must not contradict it.
+    /// If the log extends past another node's state: that position and its digest, which the log
+    /// must not contradict.
     pub(super) check: Option<(u64, Vec<u8>)>,
     /// The seed and the base if the log contradicts it: a new voter, and the furthest position of any node.
     pub(super) otherwise: (u64, u64),
 }
 
-/// The nodes that hold entries from behind a fork, by their position and digest. A recovery keeps
-/// one history, so all nodes that take part in it must have the same state.
+/// Groups the nodes that have entries past a fork by position and digest. A recovery keeps one
+/// history, so all participants must have the same state.
 pub(super) fn branches(said: &Said) -> Vec<(u64, Vec<u64>)> {
     let Some(fork) = said.values().map(|state| state.fork).filter(|at| *at > 0).min() else {
         return Vec::new();
@@ -53,16 +54,16 @@ pub(super) fn branches(said: &Said) -> Vec<(u64, Vec<u64>)> {
     branches.into_iter().map(|((position, _), nodes)| (position, nodes)).collect()
 }
 
-/// The plan for a group; `None`: enough of its voters answer, so that there is nothing to recover.
+/// Returns the plan for a group, or `None` if a quorum of its voters is reachable.
 pub(super) fn plan(placement: &Placement, said: &Said, voters: &[u64]) -> Option<GroupPlan> {
     let (group, generation) = (placement.group, placement.generation());
     let speakers: BTreeSet<u64> = placement.voters.iter().copied().collect();
     let votes = |voter: &u64| said.get(voter).is_some_and(|state| !state.forgot);
     let lost_voters: Vec<u64> = speakers.iter().copied().filter(|v| !votes(v)).collect();
-    // A fork has frozen the copies of read replicas, too: the halt lets them go on.
+    // A fork also freezes read replicas, and the halt unfreezes them.
     let is_forked = said.values().any(|state| state.fork > 0);
     let survivors = said.keys().copied().filter(|n| is_forked || speakers.contains(n)).collect();
-    // The seed owns the group, so only old and new voters are believed about logs and earlier tries.
+    // The seed owns the group, so only old and new voters are trusted about logs and attempts.
     let believed = || {
         said.iter().filter(|(n, _)| voters.contains(n) || placement.speakers().any(|s| s == **n))
     };
@@ -85,7 +86,7 @@ pub(super) fn plan(placement: &Placement, said: &Said, voters: &[u64]) -> Option
         check: None,
         otherwise,
     };
-    // Whoever has begun the next generation is not argued with.
+    // A node that has already started the next generation wins.
     let open = believed().find(|(_, s)| s.open && s.ended.len() > placement.ended.len());
     if let Some((_, state)) = open.or(before) {
         let base = state.ended.last().copied().unwrap_or_default();
@@ -95,7 +96,7 @@ pub(super) fn plan(placement: &Placement, said: &Said, voters: &[u64]) -> Option
     let Some((voter, log)) = best.filter(|(_, log)| log.last >= otherwise.1) else {
         return Some(plan);
     };
-    // What is applied was committed: it can't contradict anybody.
+    // Applied entries were committed, so they cannot contradict any node.
     let behind = otherwise.1 > log.applied;
     let check = behind.then(|| (otherwise.1, foremost.digest.to_vec()));
     Some(GroupPlan { base: log.last, seed: *voter, source: Source::Log, check, ..plan })

@@ -1,7 +1,13 @@
-//! The steps of a recovery at one node.
+//! The recovery steps that each node runs at the coordinator's request.
 
 use std::{sync::Arc, time::Duration};
 
+use tidegate_cluster::recovery::{Row, phase};
+use tidegate_cluster::{
+    Cluster,
+    gossip::Input,
+    state_machine::{Around, GroupMachine, generations, joining},
+};
 use tidegate_consensus::{Machine, begin_at, commit_tail, forget_group, log_end, tail};
 use tidegate_proto::peer::v1::{
     RecoverGroup, RecoverRequest, RecoverResponse, RecoveryState, RecoveryStep,
@@ -10,21 +16,18 @@ use tidegate_replica::{GroupId, NodeId};
 use tidegate_store::NodeStore;
 use tonic::Status;
 
-use super::order::{self, Signed};
-use crate::membership::voter_admission;
-use tidegate_cluster::recovery::{Row, phase};
-use tidegate_cluster::{
-    cluster::Cluster,
-    gossip::Input,
-    state_machine::{Around, GroupMachine, generations, joining},
+use super::{
+    RecoveryLock,
+    order::{self, Signed},
 };
+use crate::admissions::Admissions;
 
-/// How long a group must have been without a quorum until a step is taken that nobody signed.
+/// How long a group must have lacked a quorum before an unsigned step is accepted.
 const SILENT_MIN: Duration = Duration::from_mins(2);
-/// How long a quorum of a group that is to be recovered has to answer, which stops the recovery.
+/// How long to wait for a quorum of the group, whose response aborts the recovery.
 const QUORUM_MAX: Duration = Duration::from_secs(2);
 
-/// What the machines of this node share, for a group whose generations ended there.
+/// Returns the dependencies of a state machine for a group with these ended generations.
 pub(crate) fn around(cluster: &Cluster, store: &NodeStore, ended: Vec<u64>) -> Around {
     Around {
         store: store.clone(),
@@ -33,7 +36,7 @@ pub(crate) fn around(cluster: &Cluster, store: &NodeStore, ended: Vec<u64>) -> A
         gossip: cluster.gossip.clone(),
         metrics: Arc::clone(&cluster.metrics),
         platform: Arc::clone(&cluster.platform),
-        vouching: Arc::clone(&cluster.attestation),
+        attestation: Arc::clone(&cluster.attestation),
         ended,
         apply_version_max: cluster.config.raft.apply_version_max,
     }
@@ -43,8 +46,13 @@ fn internal(error: impl core::fmt::Display) -> Status {
     Status::internal(error.to_string())
 }
 
-/// Carries out a step for all groups that it names, and says how they stand.
-pub async fn answer(cluster: &Cluster, request: RecoverRequest) -> Result<RecoverResponse, Status> {
+/// Runs a step for all requested groups, and returns their state.
+pub async fn handle(
+    cluster: &Cluster,
+    admissions: &Admissions,
+    lock: &RecoveryLock,
+    request: RecoverRequest,
+) -> Result<RecoverResponse, Status> {
     let step = request.step();
     let signed = Signed { order: request.order, signature: request.order_signature };
     let mut named = request.groups;
@@ -53,13 +61,13 @@ pub async fn answer(cluster: &Cluster, request: RecoverRequest) -> Result<Recove
         let all = view.directory.placements().map(|p| p.group);
         named = all.map(|group| RecoverGroup { group, ..RecoverGroup::default() }).collect();
     }
-    // Whoever only looks waits for nobody: it would count as lost.
-    // Nor does a peer without an order keep the operator waiting.
+    // A read-only step never waits for the lock, or this node would count as lost. Nor can a peer
+    // without a signed command block the operator.
     let refusal = named.iter().find_map(|group| allowed(cluster, step, group, &signed).err());
     let changes = step != RecoveryStep::Look && refusal.is_none();
-    let one_at_a_time = if changes { Some(cluster.recovering.lock().await) } else { None };
+    let one_at_a_time = if changes { Some(lock.0.lock().await) } else { None };
     let quorums = named.iter().map(|g| async {
-        // Whoever asks for it: a group that works is not ended. One that was begun anew has been asked for before.
+        // A working group is never ended, whoever asks, unless this recovery restarted it.
         let begun = cluster.recoveries.seed(&cluster.views.load(), GroupId(g.group)).is_some();
         let works = changes && !begun;
         works && cluster.read_index(GroupId(g.group), QUORUM_MAX).await.is_ok()
@@ -76,14 +84,15 @@ pub async fn answer(cluster: &Cluster, request: RecoverRequest) -> Result<Recove
         } else {
             take(cluster, step, named, &signed).await?
         };
-        groups.push(RecoveryState { refusal, ..look(cluster, GroupId(named.group))? });
+        groups
+            .push(RecoveryState { refusal, ..inspect(cluster, admissions, GroupId(named.group))? });
     }
     drop(one_at_a_time);
     Ok(RecoverResponse { groups })
 }
 
-/// Whether a step is taken that nobody signed, where the settings name no recovery key. `silent`: for how long the group's home was not
-/// heard with a quorum. A restart of a voter must not be enough to have a group begun anew.
+/// Checks an unsigned step, when no recovery key is configured. `silent` is the time since the
+/// group last had a quorum: a voter's restart must not be enough to trigger a recovery.
 fn unsigned(group: u32, silent: Duration) -> Result<(), String> {
     let left = SILENT_MIN.saturating_sub(silent).as_secs();
     if left == 0 {
@@ -94,7 +103,7 @@ fn unsigned(group: u32, silent: Duration) -> Result<(), String> {
     ))
 }
 
-/// Whether an operator allows a step, where the settings want one who does. Why not, for people.
+/// Checks that a step is authorized. The error is a message for the operator.
 fn allowed(
     cluster: &Cluster,
     step: RecoveryStep,
@@ -111,15 +120,19 @@ fn allowed(
         let silent = heard.unwrap_or(now.saturating_sub(cluster.own.started));
         return if Cluster::development(&view) { Ok(()) } else { unsigned(named.group, silent) };
     };
-    let cluster = view.directory.cluster().map(|c| c.id.as_str()).unwrap_or_default();
-    let order = order::read(key, cluster, cluster.platform.real_wall(), signed)?;
+    let order =
+        order::read(key, &Cluster::cluster_id(&view), cluster.platform.real_wall(), signed)?;
     let Some(placement) = view.directory.placement(GroupId(named.group)) else { return Ok(()) };
     let seed = (step == RecoveryStep::Close).then_some(NodeId(named.seed));
     order::allows(&order, named.group, placement.generation(), seed)
 }
 
-/// How a group stands here.
-fn look(cluster: &Cluster, group: GroupId) -> Result<RecoveryState, Status> {
+/// Returns the local state of a group.
+fn inspect(
+    cluster: &Cluster,
+    admissions: &Admissions,
+    group: GroupId,
+) -> Result<RecoveryState, Status> {
     let view = cluster.views.load();
     let row = cluster.recoveries.under_way(&view, group);
     let said = view.directory.placement(group).map(|p| p.ended.clone()).unwrap_or_default();
@@ -129,7 +142,7 @@ fn look(cluster: &Cluster, group: GroupId) -> Result<RecoveryState, Status> {
     let published = view.positions.get(origin);
     let digest = cluster.digests.published(group).filter(|(at, _)| *at == published);
     let digest = digest.map(|(_, digest)| digest.to_vec()).unwrap_or_default();
-    // Whoever makes a group anew from its log has nothing that others have not.
+    // A voter that is still rebuilding the group from its log has nothing that others lack.
     let whole = joining::read(&cluster.store, group).map_err(internal)? == 0;
     Ok(RecoveryState {
         group: group.0,
@@ -144,12 +157,12 @@ fn look(cluster: &Cluster, group: GroupId) -> Result<RecoveryState, Status> {
         last: log.last,
         applied: log.applied,
         refusal: String::new(),
-        forgot: !voter_admission::counts(cluster, &view, group),
+        forgot: !admissions.may_vote(cluster, &view, group),
         fork: cluster.forks.of(origin).unwrap_or_default(),
     })
 }
 
-/// Carries out a step for one group. Gives why not, or nothing.
+/// Runs a step for one group. Returns the reason for a rejection, or an empty string.
 async fn take(
     cluster: &Cluster,
     step: RecoveryStep,
@@ -180,7 +193,7 @@ async fn take(
     }
 }
 
-/// This node speaks in the group no more.
+/// Stops participating in the group.
 async fn halt(
     cluster: &Cluster,
     group: GroupId,
@@ -202,11 +215,11 @@ async fn halt(
             cluster.gossip.tell(Input::LeftEarly { origin, stands }).await;
         }
     }
-    cluster.look_again.notify_one();
+    cluster.reconcile_now.notify_one();
     Ok(String::new())
 }
 
-/// Takes this node's log for committed, unless it contradicts what another node has.
+/// Treats this node's whole log as committed, unless it contradicts another node's state.
 async fn harvest(
     cluster: &Cluster,
     group: GroupId,
@@ -231,13 +244,13 @@ async fn harvest(
     }
     let row = Row { phase: phase::HARVESTED, generation, ..Row::default() };
     cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
-    cluster.look_again.notify_one();
+    cluster.reconcile_now.notify_one();
     let last = commit_tail(group, &cluster.store, shared()).await.map_err(internal)?;
     tracing::warn!(%group, applied, last, "what the log of a lost group held counts as committed");
     Ok(String::new())
 }
 
-/// Promises to take nothing of the generation above its end.
+/// Durably promises to accept nothing past the end of the generation.
 async fn close(
     cluster: &Cluster,
     group: GroupId,
@@ -249,7 +262,7 @@ async fn close(
     let Signed { order, signature: order_signature } = signed.clone();
     let known = row.as_ref().filter(|row| row.phase >= phase::CLOSED);
     if let Some(row) = known.filter(|row| row.ended == named.ended && row.seed == named.seed) {
-        // The operator asks again, perhaps for other voters.
+        // The operator is retrying, perhaps with other voters.
         let row = Row { order, order_signature, ..row.clone() };
         cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
         return Ok(String::new());
@@ -273,14 +286,14 @@ async fn close(
         Row { phase: phase::CLOSED, generation, ended, seed: named.seed, order, order_signature };
     cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
     if named.seed != cluster.me.0 {
-        // What it held is in the records, here and at everybody who promised.
+        // The log's contents are in the records of every node that has closed the generation.
         forget_group(group, &cluster.store).await.map_err(internal)?;
     }
-    cluster.look_again.notify_one();
+    cluster.reconcile_now.notify_one();
     Ok(String::new())
 }
 
-/// Begins the next generation here.
+/// Starts the next generation on this node.
 async fn open(
     cluster: &Cluster,
     group: GroupId,
@@ -302,7 +315,7 @@ async fn open(
     let row = Row { phase: phase::OPEN, ..row };
     cluster.recoveries.write(&cluster.store, group, row).await.map_err(internal)?;
     tracing::warn!(%group, base, "this node begins a lost group anew");
-    cluster.look_again.notify_one();
+    cluster.reconcile_now.notify_one();
     Ok(String::new())
 }
 

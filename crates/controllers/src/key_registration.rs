@@ -1,0 +1,59 @@
+//! Registers this node's public signing key in the directory.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use tidegate_cluster::Cluster;
+use tidegate_model::{Command, Envelope, membership::AddSigningKey};
+use tidegate_replica::GroupId;
+
+use crate::{
+    bootstrap::system,
+    error::ControllerError,
+    runner::{Controller, Requeue},
+};
+
+/// The delay between two proposals.
+const PROPOSE_INTERVAL: Duration = Duration::from_millis(500);
+/// The timeout of one proposal.
+const STEP_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Proposes this node's key until the directory lists it.
+pub(crate) struct KeyRegistration;
+
+impl Controller for KeyRegistration {
+    const NAME: &'static str = "key_registration";
+
+    async fn reconcile(&mut self, cluster: &Cluster) -> Result<Requeue, ControllerError> {
+        let view = cluster.views.load();
+        if cluster.attestation.is_known(&view) {
+            cluster.attestation.key().is_known_now();
+            tracing::info!("the signing key of this node is known");
+            return Ok(Requeue::Done);
+        }
+        if view.directory.nodes().all(|node| node.id != cluster.me.0) {
+            let (at_most, debounce) = (PROPOSE_INTERVAL, Duration::ZERO);
+            return Ok(Requeue::OnViewChange { at_most, debounce });
+        }
+        // The proposal may take effect before its response arrives.
+        tokio::select! {
+            biased;
+            () = cluster.attestation.registered() => {}
+            () = propose_and_wait(cluster) => {}
+        }
+        Ok(Requeue::NOW)
+    }
+}
+
+async fn propose_and_wait(cluster: &Cluster) {
+    let public = Bytes::copy_from_slice(&cluster.attestation.key().public());
+    let envelope = Envelope {
+        caller: Some(system()),
+        command: Some(Command::AddSigningKey(AddSigningKey { node: cluster.me.0, public })),
+        ..Envelope::default()
+    };
+    if let Err(error) = cluster.propose(GroupId::DIRECTORY, &envelope, STEP_TIMEOUT).await {
+        tracing::debug!(%error, "the signing key is not known yet");
+    }
+    tokio::time::sleep(PROPOSE_INTERVAL).await;
+}

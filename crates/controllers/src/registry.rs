@@ -1,0 +1,104 @@
+//! The list of controllers, and the state that they share with request handlers.
+
+use std::sync::Arc;
+
+use tidegate_cluster::Cluster;
+use tidegate_net::platform::BoxFuture;
+use tidegate_policy::UnixMillis;
+use tidegate_store::StoreError;
+
+use crate::{
+    account_migration::AccountMigration,
+    admissions::Admissions,
+    bootstrap::Bootstrap,
+    cert_expiry::CertExpiry,
+    consistency_check::{ConsistencyCheck, Fences},
+    key_registration::KeyRegistration,
+    key_rotation::KeyRotation,
+    membership::{
+        decommission::Decommission, node_revocation::NodeRevocation, rejoin::Rejoin,
+        voter_admission::VoterAdmission, voters::Voters,
+    },
+    quarantine_import::QuarantineImport,
+    recovery::RecoveryLock,
+    rollback_detection::{RollbackDetection, StoreCounters},
+    runner::{self, Controller},
+    topology::TopologyController,
+    upgrade::Upgrade,
+};
+
+/// Controller state that peer and admin request handlers also use.
+#[derive(Debug)]
+pub struct Controllers {
+    /// The Raft groups in which this node may vote.
+    pub admissions: Arc<Admissions>,
+    /// The store counters of this node and its peers.
+    pub store_counters: Arc<StoreCounters>,
+    /// The accounts whose local state differs from the voters'.
+    pub fences: Arc<Fences>,
+    /// Held during a recovery step.
+    pub recovery_lock: Arc<RecoveryLock>,
+}
+
+/// A controller that is ready to be spawned.
+pub struct ControllerTask {
+    /// The controller's name.
+    pub name: &'static str,
+    /// Resolves only if the controller returns [`crate::Requeue::Done`].
+    pub future: BoxFuture<()>,
+}
+
+impl core::fmt::Debug for ControllerTask {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("ControllerTask").field("name", &self.name).finish_non_exhaustive()
+    }
+}
+
+fn task<T: Controller + 'static>(cluster: &Arc<Cluster>, controller: T) -> ControllerTask {
+    let cluster = Arc::clone(cluster);
+    let future = Box::pin(async move { runner::run(controller, &*cluster).await });
+    ControllerTask { name: T::NAME, future }
+}
+
+impl Controllers {
+    /// Loads the state from the node's store. Must be called before gossip starts, so that a new
+    /// store is recorded as new before it receives the directory.
+    pub async fn open(cluster: &Cluster) -> Result<Self, StoreError> {
+        let admissions = Arc::new(Admissions::open(cluster).await?);
+        let store_counters = StoreCounters::open(cluster, Arc::clone(&admissions))?;
+        Ok(Self {
+            admissions,
+            store_counters: Arc::new(store_counters),
+            fences: Arc::default(),
+            recovery_lock: Arc::default(),
+        })
+    }
+
+    /// Returns every controller, in start order. `topology` is passed in because its first pass
+    /// runs during startup. `console_expiry` is that of the console's own certificate, if any.
+    pub fn tasks(
+        &self,
+        cluster: &Arc<Cluster>,
+        topology: TopologyController,
+        console_expiry: Option<UnixMillis>,
+    ) -> Vec<ControllerTask> {
+        let counters = || Arc::clone(&self.store_counters);
+        vec![
+            task(cluster, topology),
+            task(cluster, ConsistencyCheck::new(Arc::clone(&self.fences), counters())),
+            task(cluster, VoterAdmission::new(cluster, Arc::clone(&self.admissions), counters())),
+            task(cluster, RollbackDetection::new(Arc::clone(cluster), counters())),
+            task(cluster, CertExpiry { console: console_expiry }),
+            task(cluster, Bootstrap),
+            task(cluster, Voters::default()),
+            task(cluster, Upgrade),
+            task(cluster, NodeRevocation),
+            task(cluster, KeyRotation::default()),
+            task(cluster, Decommission::default()),
+            task(cluster, AccountMigration::default()),
+            task(cluster, Rejoin),
+            task(cluster, KeyRegistration),
+            task(cluster, QuarantineImport::default()),
+        ]
+    }
+}
