@@ -1,43 +1,44 @@
-//! The events that wait for the writer, and the rules by which some get no place.
+//! Events waiting for the writer, and the quotas that bound them.
 
 use std::collections::BTreeMap;
 
 use prost::Message as _;
 use tidegate_audit::{Attribute, Event, Identity};
 
-use crate::log::DAY_MILLIS;
+/// Milliseconds in a day.
+pub const DAY_MILLIS: u64 = 86_400_000;
 
-/// Calls wait for the writer while the backlog has this many bytes.
+/// Backlog size at which requests wait for the writer.
 const CROWDED_BYTES: usize = 4 << 20;
-/// Bytes of the backlog. The second half is for vital events.
+/// Maximum backlog size. The second half is reserved for vital events.
 const BYTES_MAX: usize = 64 << 20;
 
-/// Bytes that an event takes in the index of its block, about.
-const INDEX_BYTES: usize = 256;
-/// Calls under way may overdraw a bucket by half of what it gets in this time.
+/// Approximate size of an event in its block's index.
+pub(crate) const INDEX_BYTES: usize = 256;
+/// Requests in flight may overdraw a bucket by half of what it refills in this time.
 const DEBT_MILLIS: u64 = 3_600_000;
 
-/// A bucket of bytes for each owner. An empty one fills again within a day.
+/// A token bucket of bytes per owner. An empty bucket refills in one day.
 #[derive(Debug)]
-pub(super) struct Budget {
+pub(crate) struct Budget {
     bytes_max: u64,
     /// The time at which each bucket is full again, in microseconds since the Unix epoch.
     full_at: BTreeMap<u64, u64>,
 }
 
 impl Budget {
-    pub(super) fn new(bytes_max: u64) -> Self {
+    pub(crate) fn new(bytes_max: u64) -> Self {
         Self { bytes_max, full_at: BTreeMap::new() }
     }
 
     /// `now` is in milliseconds.
-    pub(super) fn has_room(&self, owner: u64, now: u64) -> bool {
-        // A later time than any debt gives was noted under a wrong clock.
+    pub(crate) fn has_room(&self, owner: u64, now: u64) -> bool {
+        // A time beyond the maximum debt was recorded under a wrong clock.
         let empty = now + DAY_MILLIS..=now + DAY_MILLIS + DEBT_MILLIS;
         self.full_at.get(&owner).is_none_or(|at| !empty.contains(&(at / 1_000)))
     }
 
-    pub(super) fn spend(&mut self, owner: u64, bytes: usize, now: u64) {
+    pub(crate) fn spend(&mut self, owner: u64, bytes: usize, now: u64) {
         let cost = (bytes as u64).saturating_mul(DAY_MILLIS * 1_000) / self.bytes_max;
         let (at, last) =
             (self.full_at.entry(owner).or_default(), (now + DAY_MILLIS + DEBT_MILLIS) * 1_000);
@@ -46,50 +47,53 @@ impl Budget {
     }
 }
 
-/// The buckets that pay for an event.
+/// The quota buckets that an event is charged to.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Payer {
-    pub(super) account: u64,
-    /// The owner of the caller's own bucket; `None`: the account's bucket for decisions pays alone.
+pub struct Payer {
+    /// The account; 0 until the caller is authenticated.
+    pub account: u64,
+    /// Key of the caller's bucket. `None` charges only the account's bucket for decisions.
     principal: Option<u64>,
-    /// The time of the event.
-    pub(super) time: u64,
+    /// Time of the event, in milliseconds since the Unix epoch.
+    pub time: u64,
 }
 
 impl Payer {
-    pub(super) fn nobody(time: u64) -> Self {
+    /// Returns the payer of a request whose caller is not authenticated yet.
+    pub fn nobody(time: u64) -> Self {
         Self { time, ..Self::default() }
     }
 
-    pub(super) fn of(account: u64, who: &Identity, time: u64) -> Self {
+    /// Returns the payer for an authenticated caller in `account`.
+    pub fn of(account: u64, who: &Identity, time: u64) -> Self {
         let principal = Attribute::Principal.term(account, who.principal()).cast_unsigned();
         Self { account, principal: Some(principal), time }
     }
 }
 
 #[derive(Debug)]
-pub(super) struct Backlog {
+pub(crate) struct Backlog {
     /// The events, encoded so that `bytes` measures their memory.
     events: Vec<Vec<u8>>,
-    /// Those of the events, and of those that the writer has taken and not written yet.
+    /// Size of `events` plus the events that the writer has taken but not yet written.
     bytes: usize,
     accounts: Budget,
     principals: Budget,
     decisions: Budget,
-    /// Tries to sign in: those that a lockout counts by account, all others under 0.
-    tries: Budget,
-    /// Calls that were throttled since the last alarm, by account.
-    pub(super) throttled: BTreeMap<u64, u64>,
+    /// Sign-in attempts, by account if they count toward a lockout and under key 0 otherwise.
+    sign_ins: Budget,
+    /// Requests throttled since the last alarm, by account.
+    pub(crate) throttled: BTreeMap<u64, u64>,
     /// True while the disk has only its reserve left.
-    pub(super) is_low: bool,
-    /// Events that got no place since the last alarm, by account.
-    pub(super) dropped: BTreeMap<u64, u64>,
-    /// The same since the last block: the gap in the sequence.
+    pub(crate) is_low: bool,
+    /// Events dropped since the last alarm, by account.
+    pub(crate) dropped: BTreeMap<u64, u64>,
+    /// Events dropped since the last block. They leave a gap in the sequence numbers.
     gap: u64,
 }
 
 impl Backlog {
-    pub(super) fn new(daily_bytes_max: u64) -> Self {
+    pub(crate) fn new(daily_bytes_max: u64) -> Self {
         Self {
             events: Vec::new(),
             bytes: 0,
@@ -101,17 +105,18 @@ impl Backlog {
             // One caller can't use up its account.
             principals: Budget::new(daily_bytes_max / 2),
             decisions: Budget::new(daily_bytes_max),
-            tries: Budget::new(daily_bytes_max.div_ceil(64)),
+            sign_ins: Budget::new(daily_bytes_max.div_ceil(64)),
         }
     }
 
-    /// False if a call must be throttled, since its caller or account has written too much. A remedy
-    /// gets past the account's bucket: the root user or a quarantine ends such a flood.
-    pub(super) fn admits(&mut self, payer: Payer, who: &Identity, operation: &str) -> bool {
+    /// Returns `false` if the request must be throttled because its caller or account is over
+    /// quota. The root user and quarantines are exempt from the account quota, so that they can
+    /// stop a flood.
+    pub(crate) fn admits(&mut self, payer: Payer, who: &Identity, operation: &str) -> bool {
         let Payer { account, principal, time } = payer;
-        let is_remedy = who.kind == "Root" || operation == "Quarantine";
+        let is_exempt = who.kind == "Root" || operation == "Quarantine";
         let admits = principal.is_none_or(|principal| self.principals.has_room(principal, time))
-            && (is_remedy || self.accounts.has_room(account, time));
+            && (is_exempt || self.accounts.has_room(account, time));
         if !admits {
             *self.throttled.entry(account).or_default() += 1;
         }
@@ -119,7 +124,7 @@ impl Backlog {
     }
 
     /// Forgets the callers whose buckets are full.
-    pub(super) fn sweep(&mut self, now: u64) {
+    pub(crate) fn sweep(&mut self, now: u64) {
         self.principals.full_at.retain(|_, at| *at / 1_000 > now);
     }
 
@@ -128,28 +133,28 @@ impl Backlog {
         self.events.push(event);
     }
 
-    /// Adds the event of a try to sign in. Gives false if it has no room.
-    pub(super) fn push_try(&mut self, event: &Event, is_counted: bool) -> bool {
+    /// Adds the event of a sign-in attempt. Returns `false` if there is no room for it.
+    pub(crate) fn push_try(&mut self, event: &Event, is_counted: bool) -> bool {
         let (owner, bytes) = (if is_counted { event.account } else { 0 }, event.encoded_len());
         let has_room = self.bytes < CROWDED_BYTES / 2
             && !self.is_low
-            && self.tries.has_room(owner, event.time);
+            && self.sign_ins.has_room(owner, event.time);
         if has_room {
-            self.tries.spend(owner, bytes, event.time);
+            self.sign_ins.spend(owner, bytes, event.time);
             self.keep(event.encode_to_vec());
         }
         has_room
     }
 
-    /// Adds an event. A vital one is that of a change, of credentials or of an alarm.
-    pub(super) fn push(&mut self, event: &Event, is_vital: bool) {
+    /// Adds an event. Events of changes, issued credentials and alarms are vital.
+    pub(crate) fn push(&mut self, event: &Event, is_vital: bool) {
         let mut payer = Payer::of(event.account, &event.identity, event.time);
         payer.principal.take_if(|_| event.is_data);
         self.push_encoded(event.encode_to_vec(), payer, is_vital);
     }
 
-    /// The same for an encoded event.
-    pub(super) fn push_encoded(&mut self, event: Vec<u8>, payer: Payer, is_vital: bool) {
+    /// Like [`Self::push`], for an encoded event.
+    pub(crate) fn push_encoded(&mut self, event: Vec<u8>, payer: Payer, is_vital: bool) {
         let Payer { account, principal, time } = payer;
         let has_room = if is_vital {
             self.bytes < BYTES_MAX
@@ -172,16 +177,17 @@ impl Backlog {
         self.keep(event);
     }
 
-    pub(super) fn is_crowded(&self) -> bool {
+    pub(crate) fn is_crowded(&self) -> bool {
         self.bytes >= CROWDED_BYTES
     }
 
-    /// Gives the events, the gap before them, and the bytes that [`Self::written`] frees.
-    pub(super) fn take(&mut self) -> (Vec<Vec<u8>>, u64, usize) {
+    /// Takes the events. Also returns the gap before them and the size to pass to
+    /// [`Self::written`].
+    pub(crate) fn take(&mut self) -> (Vec<Vec<u8>>, u64, usize) {
         (core::mem::take(&mut self.events), core::mem::take(&mut self.gap), self.bytes)
     }
 
-    pub(super) fn written(&mut self, bytes: usize) {
+    pub(crate) fn written(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_sub(bytes);
     }
 }
@@ -197,7 +203,7 @@ mod tests {
     }
 
     #[test]
-    fn a_flood_is_throttled_and_costs_nobody_a_record() {
+    fn a_flood_is_throttled_without_dropping_events() {
         let mut backlog = Backlog::new(100_000);
         let mut flood = |account, who, time| {
             let operation = if who == "guard" { "Quarantine" } else { "GetUser" };

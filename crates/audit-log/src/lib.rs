@@ -1,8 +1,37 @@
-//! TODO
+//! Writes, replicates, searches and exports the audit log.
+//!
+//! Every node signs its own events into blocks, and pulls the blocks of all other nodes. The log is
+//! a set of signed blocks, so it needs no consensus, and a compromised node cannot alter another
+//! node's events. See `docs/adr/0139-every-node-signs-its-own-trail.md`.
+//!
+//! | module | role |
+//! |--|--|
+//! | `record` | accepts the events of requests |
+//! | `backlog` | bounds the events in memory and enforces quotas |
+//! | `outbox` | keeps events that must not be lost in the store until they are in the log |
+//! | [`writer`], `blocks` | sign events into blocks; expire old ones |
+//! | [`pull`] | replicates blocks between nodes |
+//! | [`search`] | authorizes and runs queries |
+//! | [`sinks`] | exports to directories, S3, syslog and webhooks |
+//!
+//! # Invariants
+//!
+//! - The event of a change or of issued credentials is durable before the response is sent, unless
+//!   the disk fails, in which case an alarm is raised.
+//! - A node never reuses a sequence number. Dropped events leave a gap and raise an alarm.
+//! - A peer's block is stored only after it has passed peer authorization.
 
-pub mod backlog;
-pub mod log;
+pub mod administrator;
+mod backlog;
+mod blocks;
+mod log;
+mod outbox;
 pub mod pull;
+mod record;
 pub mod search;
+mod sequence;
 pub mod sinks;
 pub mod writer;
+
+pub use backlog::{DAY_MILLIS, Payer};
+pub use log::{AuditLog, OpenError};

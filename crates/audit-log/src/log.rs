@@ -1,18 +1,4 @@
-//! The audit trail at one node. See `docs/adr/0139-every-node-signs-its-own-trail.md`.
-//!
-//! Both doors wrap each call in a [`Call`]. Its event waits in the backlog until [`writer`] signs it into
-//! a block, and [`pull`] brings the blocks of all nodes to all nodes. An event that must not be lost is
-//! also in the store before the client has its answer: see [`outbox`].
-
-mod backlog;
-pub mod call;
-pub mod facts;
-pub(crate) mod outbox;
-pub mod pull;
-pub(crate) mod reading;
-pub mod sign_in;
-pub mod sinks;
-pub mod writer;
+//! The state that request handlers and the background tasks of one node share.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -33,93 +19,125 @@ use tidegate_audit::{
     alarms::{self, Alarm, Rule, Watch},
 };
 use tidegate_authn::NodeKey;
+use tidegate_cluster::{Cluster, config::audit::OnFailure};
+use tidegate_net::{
+    egress::Fetcher,
+    fair_limiter::{FairLimiter, FairQueue, Permit},
+    platform,
+    telemetry::metrics::RuleLabel,
+    tls::TlsError,
+};
 use tidegate_service::{Reason, ServiceError};
 use tokio::sync::Notify;
 
-use crate::StartError;
-use crate::backlog::{Backlog, Budget};
-pub use crate::sinks::Target;
-pub use tidegate_api::audit::record::Call;
-use tidegate_api::{context, jwks_cache::Fetcher};
-use tidegate_cluster::{
-    cluster::Cluster,
-    config::{NodeConfig, audit::OnFailure},
-};
-use tidegate_net::{
-    fair_limiter::{FairLimiter, FairQueue},
-    platform::Platform,
-    telemetry::metrics::RuleLabel,
+use crate::{
+    backlog::{Backlog, Budget, DAY_MILLIS},
+    sequence,
 };
 
-/// The file of a node's copy.
+/// File name of the archive.
 const FILE: &str = "trail.sqlite";
-const DAY_MILLIS: u64 = 86_400_000;
-/// A near peer has an event after this time.
+/// Time within which a nearby peer normally pulls a new event.
 const PULLED_WITHIN: Duration = Duration::from_secs(2);
-/// Pulls of one peer that are answered at once.
+/// Concurrent pull requests per peer.
 const PULLS_MAX: usize = 2;
-/// Streams of one account that follow its trail.
+/// Concurrent event streams per account.
 const FOLLOWERS_MAX: usize = 8;
 
-/// The parts of the trail that doors and tasks share.
-#[derive(Debug)]
-pub struct Trail {
-    archive: Arc<Archive>,
-    /// `None`: the node has no disk, and no thread of its own waits for one.
-    folder: Option<PathBuf>,
-    key: Arc<NodeKey>,
-    backlog: Mutex<Backlog>,
-    /// Wakes the writer before its time.
-    hurry: Notify,
-    /// The number of the next event. It is held while a block is written, so blocks are in order.
-    sequence: Mutex<u64>,
-    /// True if the last run ended without writing all of its events.
-    was_cut_short: bool,
-    /// True while the archive takes no blocks.
-    is_failing: AtomicBool,
-    /// The troubles that the next minute's alarm names.
-    troubles: Mutex<BTreeSet<&'static str>>,
-    /// Counts damaged blocks. After each one the peers' lists are read from their start.
-    damaged: AtomicU64,
-    /// The monotonic time of the last vital event that only this node has.
-    last_kept: Mutex<Option<Duration>>,
-    failures: Mutex<Failures>,
-    watch: Mutex<Watch>,
-    peers: Mutex<BTreeMap<u64, pull::Progress>>,
-    pulled: Mutex<Budget>,
-    pulls: Arc<FairLimiter>,
-    searches: FairQueue,
-    pub followers: Arc<FairLimiter>,
-    /// The ways out to the operator's sinks, and to those of accounts.
-    dialers: [Fetcher; 2],
+/// An error opening the audit log.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The archive cannot be created or read.
+    #[error(
+        "`{}`: {why}. If it is damaged, move it and the files `-wal` and `-shm` away: the node \
+         then fetches the trail from the others",
+        path.display()
+    )]
+    Archive {
+        /// Path of the archive.
+        path: PathBuf,
+        /// The underlying error.
+        why: String,
+    },
+    /// The CA certificates in `audit.ca` cannot be loaded.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
 }
 
-impl Trail {
-    /// Opens the node's copy of the trail.
-    pub fn open(
-        config: &NodeConfig,
-        platform: &Arc<dyn Platform>,
-        key: Arc<NodeKey>,
-    ) -> Result<Self, StartError> {
+/// Replication progress from one peer.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct PeerProgress {
+    /// This node has every block that the peer had at this time.
+    pub(crate) complete_at: Option<u64>,
+    /// Whether the peer's last page of block names was full.
+    pub(crate) is_behind: bool,
+}
+
+/// One node's replica of the cluster's audit log.
+pub struct AuditLog {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) archive: Arc<Archive>,
+    /// Directory of the archive. `None` in the simulator, where the archive is in memory.
+    pub(crate) folder: Option<PathBuf>,
+    /// Signs this node's blocks.
+    pub(crate) key: Arc<NodeKey>,
+    pub(crate) backlog: Mutex<Backlog>,
+    /// Wakes the writer before its next interval.
+    pub(crate) hurry: Notify,
+    /// The next sequence number. Locked while a block is written, to keep blocks in order.
+    pub(crate) sequence: Mutex<u64>,
+    /// Whether the previous run ended without writing all of its events.
+    pub(crate) had_unclean_shutdown: bool,
+    /// Whether writes to the archive are failing.
+    pub(crate) is_failing: AtomicBool,
+    /// Problems to report in the next periodic alarm.
+    pub(crate) troubles: Mutex<BTreeSet<&'static str>>,
+    /// Number of corrupt blocks found. Each one restarts replication from the peers' first block.
+    pub(crate) damaged: AtomicU64,
+    /// Monotonic time of the last durable event that only this node has.
+    pub(crate) last_kept: Mutex<Option<Duration>>,
+    /// Failed authentications since the last periodic summary.
+    pub(crate) failures: Mutex<Failures>,
+    /// State of the alarm rules.
+    pub(crate) watch: Mutex<Watch>,
+    pub(crate) peers: Mutex<BTreeMap<u64, PeerProgress>>,
+    /// Daily quota of bytes pulled from each read replica.
+    pub(crate) pulled: Mutex<Budget>,
+    pub(crate) pulls: Arc<FairLimiter>,
+    pub(crate) searches: FairQueue,
+    followers: Arc<FairLimiter>,
+    /// Client for the operator's sinks, which may have private addresses.
+    pub(crate) operator_egress: Fetcher,
+    /// Client for the accounts' sinks, restricted by `audit.private_hosts`.
+    pub(crate) account_egress: Fetcher,
+}
+
+impl core::fmt::Debug for AuditLog {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("AuditLog").field("folder", &self.folder).finish_non_exhaustive()
+    }
+}
+
+impl AuditLog {
+    /// Opens or creates this node's archive. `key` signs the blocks that the node writes.
+    pub fn open(cluster: Arc<Cluster>, key: Arc<NodeKey>) -> Result<Self, OpenError> {
+        let (config, platform) = (&cluster.config, &cluster.platform);
         let settings = &config.audit;
-        let own = settings.directory_of(config.node);
-        let place = own.as_ref().unwrap_or(&config.data);
-        let unusable = |why: String| StartError::Trail { path: place.join(FILE), why };
-        let folder = platform.engine().is_none().then(|| place.clone());
-        let archive = if folder.is_some() {
-            DirBuilder::new()
-                .recursive(true)
-                .mode(0o700)
-                .create(place)
-                .map_err(|e| unusable(e.to_string()))?;
-            Archive::open(&place.join(FILE), config.store.fsync)
+        let directory = settings.directory_of(config.node).unwrap_or_else(|| config.data.clone());
+        let path = directory.join(FILE);
+        let unusable = |why: String| OpenError::Archive { path: path.clone(), why };
+        let folder = platform.engine().is_none().then_some(directory);
+        let archive = if let Some(folder) = &folder {
+            let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
+            created.map_err(|e| unusable(e.to_string()))?;
+            Archive::open(&path, config.store.fsync)
         } else {
             Archive::in_memory()
         };
         let archive = archive.map_err(|e| unusable(e.to_string()))?;
-        let (sequence, was_cut_short) = writer::resume(&archive, platform.real_wall().0)
+        let (sequence, had_unclean_shutdown) = sequence::resume(&archive, platform.real_wall().0)
             .map_err(|e| unusable(e.to_string()))?;
-        let dialer =
+        let egress =
             |private| Fetcher::trusting(settings.ca.as_deref(), private, Arc::clone(platform));
         Ok(Self {
             archive: Arc::new(archive),
@@ -128,7 +146,7 @@ impl Trail {
             backlog: Mutex::new(Backlog::new(settings.daily_bytes_max)),
             hurry: Notify::new(),
             sequence: Mutex::new(sequence),
-            was_cut_short,
+            had_unclean_shutdown,
             is_failing: AtomicBool::new(false),
             troubles: Mutex::default(),
             damaged: AtomicU64::new(0),
@@ -140,11 +158,19 @@ impl Trail {
             pulls: FairLimiter::new(PULLS_MAX),
             searches: FairQueue::default(),
             followers: FairLimiter::new(FOLLOWERS_MAX),
-            dialers: [dialer(true)?, dialer(settings.private_hosts)?],
+            operator_egress: egress(true)?,
+            account_egress: egress(settings.private_hosts)?,
+            cluster,
         })
     }
 
-    /// Runs work that waits for the disk.
+    /// Returns the cluster that this log records.
+    pub fn cluster(&self) -> &Arc<Cluster> {
+        &self.cluster
+    }
+
+    /// Runs blocking `work` on the archive. A corrupt block that it finds is set aside and pulled
+    /// from the peers again.
     pub async fn with<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Archive) -> Result<T, ArchiveError> + Send + 'static,
@@ -168,83 +194,100 @@ impl Trail {
         }
         done.map_err(internal)
     }
-}
 
-/// Gives the peers time to pull the events of the last sessions: this node may never come back.
-pub async fn before_stop(cluster: &Cluster) {
-    cluster.trail.hurry.notify_one();
-    let last = *cluster.trail.last_kept.lock();
-    if let Some(last) = last {
-        tokio::time::sleep((last + PULLED_WITHIN).saturating_sub(cluster.platform.monotonic()))
-            .await;
+    /// Reserves one of the account's event streams. Returns `None` if all are in use.
+    pub fn follower_permit(&self, account: u64) -> Option<Permit> {
+        self.followers.take(account)
+    }
+
+    /// Gives peers time to pull the latest session events, because this node may never restart.
+    pub async fn before_stop(&self) {
+        self.hurry.notify_one();
+        let last = *self.last_kept.lock();
+        if let Some(last) = last {
+            let now = self.cluster.platform.monotonic();
+            tokio::time::sleep((last + PULLED_WITHIN).saturating_sub(now)).await;
+        }
+    }
+
+    /// Returns the time in milliseconds since the Unix epoch. The audit log uses the machine's
+    /// clock even when a development cluster has set its own.
+    pub fn now(&self) -> u64 {
+        self.cluster.platform.real_wall().0
+    }
+
+    /// Returns the time `days` before [`Self::now`].
+    pub fn days_ago(&self, days: u32) -> u64 {
+        self.now().saturating_sub(u64::from(days) * DAY_MILLIS)
+    }
+
+    /// Returns the operator's account id, or 0 before the cluster is bootstrapped.
+    pub fn operator(&self) -> u64 {
+        self.cluster.views.load().directory.cluster().map_or(0, |cluster| cluster.operator)
+    }
+
+    pub(crate) fn random_id(&self) -> [u8; 16] {
+        platform::random_id(&*self.cluster.platform)
+    }
+
+    /// Applies `audit.on_failure` to a request whose event cannot be written.
+    ///
+    /// # Errors
+    /// `DiskFull`, unless the operator chose to only raise an alarm.
+    pub fn unrecorded(&self) -> Result<(), ServiceError> {
+        if self.cluster.config.audit.on_failure == OnFailure::Alarm {
+            return Ok(());
+        }
+        let node = self.cluster.me;
+        let message = format!("{node} can't write the audit trail to its disk: ask another node");
+        Err(ServiceError::new(Reason::DiskFull, message))
+    }
+
+    /// Fails like [`Self::unrecorded`] while writes to the archive are failing.
+    pub fn check_writable(&self) -> Result<(), ServiceError> {
+        if self.is_failing.load(Ordering::Acquire) { self.unrecorded() } else { Ok(()) }
+    }
+
+    /// Raises an alarm that no recorded event has caused.
+    pub fn report(&self, rule: Rule, account: u64, message: String) {
+        self.raise(Alarm { rule, account, message, cause: String::new() });
+    }
+
+    /// Counts and logs an alarm, and records it as an event for the sinks to deliver.
+    pub(crate) fn raise(&self, alarm: Alarm) {
+        let cluster = &self.cluster;
+        let Alarm { account, message, cause, .. } = alarm;
+        let rule = format!("{:?}", alarm.rule);
+        cluster.metrics.audit_alarms.get_or_create(&RuleLabel { rule: rule.clone() }).inc();
+        // Root logins and denials are routine in development mode.
+        if !cause.is_empty() && Cluster::development(&cluster.views.load()) {
+            tracing::info!(rule, account, cause, what = message, "an alarm of the audit trail");
+        } else {
+            tracing::warn!(rule, account, cause, what = message, "an alarm of the audit trail");
+        }
+        let facts = [("rule", rule), ("message", tidegate_audit::cut(&message)), ("cause", cause)];
+        let event = Event {
+            id: self.random_id().to_vec().into(),
+            time: self.now(),
+            account,
+            service: "tidegate".to_owned(),
+            name: alarms::EVENT.to_owned(),
+            region: cluster.region.to_string(),
+            identity: Identity {
+                kind: "AWSService".to_owned(),
+                provider: "tidegate.dev".to_owned(),
+                ..Identity::default()
+            },
+            address: "tidegate.dev".to_owned(),
+            facts: facts.map(|(name, value)| (name.to_owned(), value)).into(),
+            read_only: true,
+            is_report: true,
+            ..Event::default()
+        };
+        self.backlog.lock().push(&event, true);
     }
 }
 
-fn internal(error: impl core::fmt::Display) -> ServiceError {
+pub(crate) fn internal(error: impl core::fmt::Display) -> ServiceError {
     ServiceError::new(Reason::Internal, format!("{error}"))
-}
-
-/// The trail goes by the machine's clock, also where a development cluster has set its own.
-fn now(cluster: &Cluster) -> u64 {
-    cluster.platform.real_wall().0
-}
-
-pub fn days_ago(cluster: &Cluster, days: u32) -> u64 {
-    now(cluster).saturating_sub(u64::from(days) * DAY_MILLIS)
-}
-
-pub fn operator(cluster: &Cluster) -> u64 {
-    cluster.views.load().directory.cluster().map_or(0, |cluster| cluster.operator)
-}
-
-/// The refusal of a call whose record can't be written, unless the operator wants none.
-fn unrecorded(cluster: &Cluster) -> Result<(), ServiceError> {
-    if cluster.config.audit.on_failure == OnFailure::Alarm {
-        return Ok(());
-    }
-    let message =
-        format!("{} can't write the audit trail to its disk: ask another node", cluster.me);
-    Err(ServiceError::new(Reason::DiskFull, message))
-}
-
-fn check_writable(cluster: &Cluster) -> Result<(), ServiceError> {
-    if cluster.trail.is_failing.load(Ordering::Acquire) { unrecorded(cluster) } else { Ok(()) }
-}
-
-/// Counts and logs an alarm, and writes its event, which sinks send on.
-fn raise(cluster: &Cluster, alarm: Alarm) {
-    let Alarm { account, message, cause, .. } = alarm;
-    let rule = format!("{:?}", alarm.rule);
-    cluster.metrics.audit_alarms.get_or_create(&RuleLabel { rule: rule.clone() }).inc();
-    // In development people are root and deny themselves all day.
-    if !cause.is_empty() && Cluster::development(&cluster.views.load()) {
-        tracing::info!(rule, account, cause, what = message, "an alarm of the audit trail");
-    } else {
-        tracing::warn!(rule, account, cause, what = message, "an alarm of the audit trail");
-    }
-    let facts = [("rule", rule), ("message", tidegate_audit::cut(&message)), ("cause", cause)];
-    let event = Event {
-        id: context::draw(cluster).to_vec().into(),
-        time: now(cluster),
-        account,
-        service: "tidegate".to_owned(),
-        name: alarms::EVENT.to_owned(),
-        region: cluster.region.to_string(),
-        identity: Identity {
-            kind: "AWSService".to_owned(),
-            provider: "tidegate.dev".to_owned(),
-            ..Identity::default()
-        },
-        address: "tidegate.dev".to_owned(),
-        facts: facts.map(|(name, value)| (name.to_owned(), value)).into(),
-        read_only: true,
-        is_report: true,
-        ..Event::default()
-    };
-    cluster.trail.backlog.lock().push(&event, true);
-}
-
-/// Raises an alarm that no call has caused.
-pub fn report(cluster: &Cluster, rule: Rule, account: u64, message: String) {
-    raise(cluster, Alarm { rule, account, message, cause: String::new() });
 }

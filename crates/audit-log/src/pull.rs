@@ -1,7 +1,7 @@
-//! Brings the blocks of all nodes to all nodes.
+//! Replicates every node's blocks to every other node.
 //!
-//! A node asks each peer for the names of the blocks that have arrived there, and fetches those that
-//! it lacks. The trail is a set, so a peer that leaves a block out keeps nobody else from giving it.
+//! A node asks each peer for the names of the blocks that the peer has stored, and fetches those
+//! that it lacks. The log is a set, so a block that one peer withholds still arrives from another.
 
 use std::{
     sync::{Arc, atomic::Ordering},
@@ -13,106 +13,99 @@ use futures::{StreamExt as _, stream::FuturesUnordered};
 use prost::Message as _;
 use tidegate_archive::ArchiveError;
 use tidegate_audit::{Block, Contents, Kind, Opened};
+use tidegate_cluster::peer_authz::{self, PULL_BLOCKS_MAX};
 use tidegate_proto::peer::v1::{BlockPlace, PullTrailRequest, PullTrailResponse};
 use tidegate_replica::{GroupId, NodeId};
 use tidegate_service::{Reason, ServiceError};
 
 use crate::{
-    log::{days_ago, internal, now},
-    writer,
+    backlog::INDEX_BYTES,
+    blocks,
+    log::{AuditLog, PeerProgress, internal},
 };
-use tidegate_cluster::{cluster::Cluster, peer_authz};
 
-/// A node asks each peer this often, and after the shorter pause while it is behind.
-const EVERY: (Duration, Duration) = (Duration::from_secs(1), Duration::from_millis(20));
-/// The time that a peer has for a list, and for blocks.
-const PATIENCE: (Duration, Duration) = (Duration::from_secs(4), Duration::from_secs(15));
-/// A peer's events may be missing if its list was not read to the end for this long, in milliseconds.
+/// How often each peer is polled.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// The shorter interval used while this node is behind the peer.
+const CATCH_UP_INTERVAL: Duration = Duration::from_millis(20);
+/// Timeout for listing block names.
+const LIST_TIMEOUT: Duration = Duration::from_secs(4);
+/// Timeout for fetching blocks.
+const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
+/// A peer's events may be missing if this node has not caught up with it for this long.
 const GAP_MILLIS: u64 = 5_000;
-/// Names in a list or a request.
-pub(crate) const NAMES_MAX: usize = 256;
-/// An answer takes no more blocks once it has this many bytes.
-const ANSWER_BYTES: usize = 512 << 10;
-/// Events that are held before they are stored.
+/// No more blocks are added to a response of this size.
+const RESPONSE_BYTES: usize = 512 << 10;
+/// Events buffered before they are stored.
 const EVENTS_AT_ONCE: usize = 4_096;
 
-/// The state of the pull from one peer.
-#[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Progress {
-    /// All blocks that the peer had at this time are here.
-    complete_at: Option<u64>,
-    /// True if its last list was full.
-    is_behind: bool,
-}
-
-/// True while a voter of the directory has many blocks that this node has not looked at.
-pub(super) fn is_behind(cluster: &Cluster) -> bool {
-    let view = cluster.views.load();
-    cluster
-        .trail
-        .peers
+/// Returns whether a directory voter has many blocks that this node has not listed yet.
+pub(crate) fn is_behind(log: &AuditLog) -> bool {
+    let view = log.cluster.views.load();
+    log.peers
         .lock()
         .iter()
         .any(|(node, p)| p.is_behind && view.directory.votes(*node, GroupId::DIRECTORY))
 }
 
-/// The members whose latest events may be missing here, each with its region and the time up to which
-/// they are here.
-pub fn gaps(cluster: &Cluster) -> Vec<(NodeId, String, Option<u64>)> {
-    let (view, peers) = (cluster.views.load(), cluster.trail.peers.lock());
-    let others = view.directory.nodes().filter(|node| node.id != cluster.me.0);
+/// Returns the nodes whose latest events may be missing here, each with its region and the time up
+/// to which its events are complete.
+pub fn gaps(log: &AuditLog) -> Vec<(NodeId, String, Option<u64>)> {
+    let (view, peers) = (log.cluster.views.load(), log.peers.lock());
+    let others = view.directory.nodes().filter(|node| node.id != log.cluster.me.0);
     let known = others
         .map(|n| (NodeId(n.id), n.region.clone(), peers.get(&n.id).and_then(|p| p.complete_at)));
-    known.filter(|(.., at)| at.is_none_or(|at| now(cluster).abs_diff(at) > GAP_MILLIS)).collect()
+    known.filter(|(.., at)| at.is_none_or(|at| log.now().abs_diff(at) > GAP_MILLIS)).collect()
 }
 
-/// Answers a peer.
-pub async fn answer(
-    cluster: &Cluster,
+/// Handles a peer's request for block names or blocks.
+pub async fn handle(
+    log: &AuditLog,
     peer: NodeId,
     request: PullTrailRequest,
 ) -> Result<PullTrailResponse, ServiceError> {
-    let share = cluster.trail.pulls.take(peer.0);
-    let share = share
+    let permit = log.pulls.take(peer.0);
+    let permit = permit
         .ok_or_else(|| ServiceError::new(Reason::Overloaded, "this node pulls too much at once"))?;
-    let work = cluster.trail.with(move |archive| {
-        let (_share, mut answer, mut bytes) = (share, PullTrailResponse::default(), 0);
+    let work = log.with(move |archive| {
+        let (_permit, mut response, mut bytes) = (permit, PullTrailResponse::default(), 0);
         if request.wanted.is_empty() {
             let BlockPlace { row, name } = request.after.unwrap_or_default();
-            let names = archive.names_after(row, &name, NAMES_MAX)?.into_iter();
-            answer.places =
+            let names = archive.names_after(row, &name, PULL_BLOCKS_MAX)?.into_iter();
+            response.places =
                 names.map(|(row, name)| BlockPlace { row, name: name.to_vec().into() }).collect();
         }
         for name in &request.wanted {
             let block = archive.encoded(name)?.unwrap_or_default();
             bytes += block.len();
-            answer.blocks.push(block.into());
-            if bytes >= ANSWER_BYTES {
+            response.blocks.push(block.into());
+            if bytes >= RESPONSE_BYTES {
                 break;
             }
         }
-        Ok(answer)
+        Ok(response)
     });
     work.await
 }
 
 /// Stores blocks, together with this node's countersignature of digests from other regions.
-fn append(cluster: &Cluster, mut blocks: Vec<Opened>) -> Result<(), ArchiveError> {
-    let view = cluster.views.load();
-    let is_far =
-        |node| view.directory.node(node).is_some_and(|n| n.region != cluster.config.region);
-    let digests = blocks.iter().filter(|b| !b.contents.digests.is_empty() && is_far(b.block.node));
+fn append(log: &AuditLog, mut blocks: Vec<Opened>) -> Result<(), ArchiveError> {
+    let view = log.cluster.views.load();
+    let is_remote =
+        |node| view.directory.node(node).is_some_and(|n| n.region != log.cluster.config.region);
+    let digests =
+        blocks.iter().filter(|b| !b.contents.digests.is_empty() && is_remote(b.block.node));
     let witnessed: Vec<Bytes> = digests.map(|b| b.name.to_vec().into()).collect();
     if !witnessed.is_empty() {
-        blocks.push(writer::notes(
-            cluster,
+        blocks.push(blocks::notes(
+            log,
             Kind::Witness,
             Contents { witnessed, ..Contents::default() },
         ));
     }
-    let now = now(cluster);
-    let new = cluster.trail.archive.append(&blocks, &[], now)?;
-    let mut watch = cluster.trail.watch.lock();
+    let now = log.now();
+    let new = log.archive.append(&blocks, &[], now)?;
+    let mut watch = log.watch.lock();
     for event in blocks.iter().zip(new).filter(|(_, is_new)| *is_new).flat_map(|(b, _)| &b.refusals)
     {
         watch.observe(event, false, now);
@@ -120,13 +113,13 @@ fn append(cluster: &Cluster, mut blocks: Vec<Opened>) -> Result<(), ArchiveError
     Ok(())
 }
 
-/// Stores those of a peer's blocks that pass the peer door.
-fn take(cluster: &Cluster, from: NodeId, given: Vec<(Bytes, Bytes)>) -> Result<(), ArchiveError> {
-    let (mut taken, mut events) = (Vec::new(), 0);
-    for (name, bytes) in given.into_iter().filter(|(_, bytes)| !bytes.is_empty()) {
+/// Stores those of a peer's blocks that pass peer authorization.
+fn store(log: &AuditLog, from: NodeId, received: Vec<(Bytes, Bytes)>) -> Result<(), ArchiveError> {
+    let (mut accepted, mut events) = (Vec::new(), 0);
+    for (name, bytes) in received.into_iter().filter(|(_, bytes)| !bytes.is_empty()) {
         let block = Block::decode(bytes)
             .ok()
-            .filter(|block| peer_authz::admits_block(&cluster.views.load(), from, block));
+            .filter(|block| peer_authz::admits_block(&log.cluster.views.load(), from, block));
         let Some(mut opened) =
             block.and_then(|block| block.open().ok()).filter(|b| b.name[..] == name)
         else {
@@ -135,141 +128,140 @@ fn take(cluster: &Cluster, from: NodeId, given: Vec<(Bytes, Bytes)>) -> Result<(
         };
         // Each block and event also takes room in the index.
         let unpacked = opened.contents.encoded_len();
-        let bytes = unpacked + 256 * (1 + opened.index.ids.len());
-        // The archive needs only their index, and the next block can have their memory.
+        let bytes = unpacked + INDEX_BYTES * (1 + opened.index.ids.len());
+        // The archive only needs the index, so free the decoded events early.
         opened.contents.events = Vec::new();
-        cluster.trail.pulled.lock().spend(from.0, bytes, now(cluster));
-        if opened.block.sealed >= days_ago(cluster, cluster.config.audit.keep_days) {
+        log.pulled.lock().spend(from.0, bytes, log.now());
+        if opened.block.sealed >= log.days_ago(log.cluster.config.audit.keep_days) {
             events += opened.index.ids.len().max(unpacked >> 10);
-            taken.push(opened);
+            accepted.push(opened);
         }
         if events >= EVENTS_AT_ONCE {
-            append(cluster, core::mem::take(&mut taken))?;
+            append(log, core::mem::take(&mut accepted))?;
             events = 0;
         }
     }
-    append(cluster, taken)
+    append(log, accepted)
 }
 
-async fn ask(
-    cluster: &Cluster,
+async fn send(
+    log: &AuditLog,
     peer: NodeId,
     request: PullTrailRequest,
 ) -> Result<PullTrailResponse, ServiceError> {
-    let patience = if request.wanted.is_empty() { PATIENCE.0 } else { PATIENCE.1 };
-    let answer = cluster
+    let timeout = if request.wanted.is_empty() { LIST_TIMEOUT } else { FETCH_TIMEOUT };
+    let response = log
+        .cluster
         .peers
-        .call(peer, patience, |mut client| async move { client.pull_trail(request).await });
-    answer.await.map_err(internal)
+        .call(peer, timeout, |mut client| async move { client.pull_trail(request).await });
+    response.await.map_err(internal)
 }
 
 async fn fetch(
-    cluster: &Arc<Cluster>,
+    log: &Arc<AuditLog>,
     peer: NodeId,
     mut wanted: Vec<Bytes>,
 ) -> Result<(), ServiceError> {
     while !wanted.is_empty() {
-        // Another peer may have given some meanwhile.
-        wanted = cluster.trail.with(|archive| archive.lacking(wanted)).await?;
+        // Some may have arrived from another peer in the meantime.
+        wanted = log.with(|archive| archive.lacking(wanted)).await?;
         if wanted.is_empty() {
             break;
         }
-        let is_voter = cluster.views.load().directory.votes(peer.0, GroupId::DIRECTORY);
-        let has_room = is_voter || cluster.trail.pulled.lock().has_room(peer.0, now(cluster));
-        let is_low = cluster.trail.backlog.lock().is_low;
+        let is_voter = log.cluster.views.load().directory.votes(peer.0, GroupId::DIRECTORY);
+        let has_room = is_voter || log.pulled.lock().has_room(peer.0, log.now());
+        let is_low = log.backlog.lock().is_low;
         if is_low || !has_room {
             return Err(internal("there is no room for its blocks"));
         }
-        let blocks = ask(cluster, peer, PullTrailRequest { after: None, wanted: wanted.clone() })
-            .await?
-            .blocks;
+        let blocks =
+            send(log, peer, PullTrailRequest { after: None, wanted: wanted.clone() }).await?.blocks;
         if !(1..=wanted.len()).contains(&blocks.len()) {
             return Err(internal("it gives other blocks than it has listed"));
         }
-        let (given, shared) =
-            (wanted.drain(..blocks.len()).zip(blocks).collect(), Arc::clone(cluster));
-        cluster.trail.with(move |_| take(&shared, peer, given)).await?;
+        let (received, shared) =
+            (wanted.drain(..blocks.len()).zip(blocks).collect(), Arc::clone(log));
+        log.with(move |_| store(&shared, peer, received)).await?;
     }
     Ok(())
 }
 
-/// Reads one list of a peer. True if it was full.
-async fn round(
-    cluster: &Arc<Cluster>,
+/// Pulls one page of block names and the missing blocks. Returns whether the page was full.
+async fn pull_page(
+    log: &Arc<AuditLog>,
     peer: NodeId,
     cursor: &mut BlockPlace,
 ) -> Result<bool, ServiceError> {
     let request = PullTrailRequest { after: Some(cursor.clone()), wanted: Vec::new() };
-    let mut places = ask(cluster, peer, request).await?.places;
-    if places.len() > NAMES_MAX
+    let mut places = send(log, peer, request).await?.places;
+    if places.len() > PULL_BLOCKS_MAX
         || places.iter().any(|place| place.name.len() != size_of::<tidegate_audit::Name>())
     {
         return Err(internal("its list is beyond the bounds"));
     }
-    let is_full = places.len() == NAMES_MAX;
-    fetch(cluster, peer, places.iter().map(|place| place.name.clone()).collect()).await?;
+    let is_full = places.len() == PULL_BLOCKS_MAX;
+    fetch(log, peer, places.iter().map(|place| place.name.clone()).collect()).await?;
     if let Some(last) = places.pop() {
-        // A restart lists at most so many blocks again.
-        if last.row / NAMES_MAX as u64 != cursor.row / NAMES_MAX as u64 {
+        // Checkpoint once per page: a restart lists at most one page again.
+        if last.row / PULL_BLOCKS_MAX as u64 != cursor.row / PULL_BLOCKS_MAX as u64 {
             let fact = (format!("peer/{peer}"), last.encode_to_vec());
-            cluster.trail.with(|archive| archive.append(&[], &[fact], 0)).await?;
+            log.with(|archive| archive.append(&[], &[fact], 0)).await?;
         }
         *cursor = last;
     }
     Ok(is_full)
 }
 
-fn is_heard(cluster: &Cluster, node: u64) -> bool {
-    let view = cluster.views.load();
-    node != cluster.me.0
+fn is_trusted_peer(log: &AuditLog, node: u64) -> bool {
+    let view = log.cluster.views.load();
+    node != log.cluster.me.0
         && view.directory.node(node).is_some()
         && !view.directory.is_distrusted(node)
 }
 
-async fn follow(cluster: &Arc<Cluster>, peer: NodeId) {
-    let known = cluster.trail.with(move |archive| archive.fact(&format!("peer/{peer}"))).await;
+async fn follow(log: &Arc<AuditLog>, peer: NodeId) {
+    let known = log.with(move |archive| archive.fact(&format!("peer/{peer}"))).await;
     let mut cursor = known
         .ok()
         .flatten()
         .and_then(|fact| BlockPlace::decode(&fact[..]).ok())
         .unwrap_or_default();
-    let (mut progress, mut damaged) = (Progress::default(), 0);
-    while is_heard(cluster, peer.0) {
-        let began = now(cluster);
-        if core::mem::replace(&mut damaged, cluster.trail.damaged.load(Ordering::Acquire))
-            != damaged
-        {
+    let (mut progress, mut damaged) = (PeerProgress::default(), 0);
+    while is_trusted_peer(log, peer.0) {
+        let started = log.now();
+        if core::mem::replace(&mut damaged, log.damaged.load(Ordering::Acquire)) != damaged {
             cursor = BlockPlace::default();
         }
-        let done = round(cluster, peer, &mut cursor).await;
+        let done = pull_page(log, peer, &mut cursor).await;
         progress.is_behind = matches!(done, Ok(true));
         match done {
-            Ok(false) => progress.complete_at = Some(began),
+            Ok(false) => progress.complete_at = Some(started),
             Ok(true) => {}
             Err(error) => tracing::debug!(%peer, %error, "its audit trail was not pulled"),
         }
-        cluster.trail.peers.lock().insert(peer.0, progress);
-        tokio::time::sleep(if progress.is_behind { EVERY.1 } else { EVERY.0 }).await;
+        log.peers.lock().insert(peer.0, progress);
+        tokio::time::sleep(if progress.is_behind { CATCH_UP_INTERVAL } else { POLL_INTERVAL })
+            .await;
     }
-    cluster.trail.peers.lock().remove(&peer.0);
+    log.peers.lock().remove(&peer.0);
 }
 
-/// Follows every member, as long as the node runs.
-pub async fn run(cluster: Arc<Cluster>) {
+/// Pulls from every trusted peer. Never returns.
+pub async fn run(log: Arc<AuditLog>) {
     let mut following = FuturesUnordered::new();
     loop {
         for node in
-            cluster.views.load().directory.nodes().filter(|node| is_heard(&cluster, node.id))
+            log.cluster.views.load().directory.nodes().filter(|node| is_trusted_peer(&log, node.id))
         {
-            cluster.trail.peers.lock().entry(node.id).or_insert_with(|| {
-                following.push(follow(&cluster, NodeId(node.id)));
-                Progress::default()
+            log.peers.lock().entry(node.id).or_insert_with(|| {
+                following.push(follow(&log, NodeId(node.id)));
+                PeerProgress::default()
             });
         }
         tokio::select! {
             biased;
             Some(()) = following.next() => {}
-            () = tokio::time::sleep(EVERY.0) => {}
+            () = tokio::time::sleep(POLL_INTERVAL) => {}
         }
     }
 }

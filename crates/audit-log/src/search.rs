@@ -1,4 +1,4 @@
-//! Authorizes and runs reads of the trail, for both doors.
+//! Authorizes and runs searches of the audit log, for every protocol.
 
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{Attribute, Filter, Found, SinkStatus};
@@ -6,61 +6,62 @@ use tidegate_authn::{Mac, merkle};
 use tidegate_policy::AccountId;
 use tidegate_service::{Caller, Reason, ServiceError, check, is_operator};
 
-use crate::{
-    log::{days_ago, now},
-    sinks,
-};
-use tidegate_api::context::ReadView;
-use tidegate_cluster::cluster::Cluster;
+use crate::{log::AuditLog, sinks};
 
-/// Attributes of one search.
+/// Maximum number of attributes in one search.
 const ATTRIBUTES_MAX: usize = 16;
-/// Bytes of an attribute's value, as at AWS.
+/// Maximum size of an attribute value; the same as AWS's.
 const VALUE_BYTES_MAX: usize = 2_000;
-/// A search without an end takes events up to so many milliseconds ahead: other clocks may be ahead.
+/// A search without an end time reaches this far into the future, to allow for clock skew.
 const AHEAD_MILLIS: u64 = 900_000;
 
-/// Proof that the caller may read an account's trail.
+/// Proof that the caller may read an account's audit events.
 #[derive(Clone, Copy, Debug)]
 pub struct Reader {
     account: AccountId,
-    asker: AccountId,
+    requester: AccountId,
 }
 
-/// A search as a client asks for it. Times are milliseconds since the Unix epoch.
+/// A client's search request. Times are milliseconds since the Unix epoch.
 #[derive(Debug, Default)]
 pub struct Search {
+    /// Attribute names and values, all of which must match.
     pub attributes: Vec<(String, String)>,
+    /// Earliest event time. Defaults to the start of the indexed period.
     pub start: Option<u64>,
+    /// Latest event time.
     pub end: Option<u64>,
+    /// Maximum number of events per page.
     pub limit: usize,
+    /// The previous page's token, or empty.
     pub token: String,
 }
 
-/// A refusal that names `CloudTrail`'s exception in its details.
+/// Returns a validation error whose details name the `CloudTrail` exception.
 pub fn invalid(exception: &str, message: impl Into<String>) -> ServiceError {
     ServiceError::new(Reason::ValidationError, message).with("exception", exception)
 }
 
 impl Reader {
-    /// Refuses unless the caller may do `action` on `resource` in its own account, or is an operator
-    /// who may read the named one.
+    /// Authorizes `action` on `resource` in the caller's own account. If `named` is another
+    /// account, the caller must be an operator with `tidegate:ReadTrail` on it.
     pub fn admit(
-        cluster: &Cluster,
+        log: &AuditLog,
         caller: &Caller,
         named: &str,
         action: &str,
         resource: &str,
     ) -> Result<Self, ServiceError> {
-        let view = ReadView::present(cluster);
-        view.check_ceiling(cluster, &view.groups_of(caller.account))?;
+        let freshness = log.cluster.gossip.freshness.load_full();
+        let view = log.cluster.views.load();
+        log.cluster.check_staleness_ceiling(&freshness, &view.groups_of(caller.account))?;
         let account = if named.is_empty() { Ok(caller.account) } else { named.parse() };
         let account = account
             .map_err(|_| ServiceError::new(Reason::ValidationError, "an account has 12 digits"))?;
         if account == caller.account {
             check(caller, action, resource)?;
         } else if is_operator(&view, caller) {
-            // The trail of a closed account stays.
+            // The events of a closed account remain readable.
             let root = view
                 .account(account)
                 .map_or_else(|_| format!("arn:aws:iam::{account}:root"), |state| state.root_arn());
@@ -71,14 +72,16 @@ impl Reader {
                 "only a cluster operator reads the trail of another account",
             ));
         }
-        Ok(Self { account, asker: caller.account })
+        Ok(Self { account, requester: caller.account })
     }
 
+    /// Returns the account whose events may be read.
     pub fn account(self) -> AccountId {
         self.account
     }
 
-    pub fn filter(self, cluster: &Cluster, search: &Search) -> Result<Filter, ServiceError> {
+    /// Validates a search and converts it to a filter on the account's events.
+    pub fn filter(self, log: &AuditLog, search: &Search) -> Result<Filter, ServiceError> {
         let wrong = |message: String| invalid("InvalidLookupAttributesException", message);
         if search.attributes.len() > ATTRIBUTES_MAX {
             return Err(wrong(format!("A search takes at most {ATTRIBUTES_MAX} attributes.")));
@@ -106,44 +109,43 @@ impl Reader {
             ));
         }
         let start =
-            search.start.unwrap_or_else(|| days_ago(cluster, cluster.config.audit.search_days));
+            search.start.unwrap_or_else(|| log.days_ago(log.cluster.config.audit.search_days));
         Ok(Filter {
             account: self.account.as_u64(),
-            times: start..=search.end.unwrap_or(now(cluster) + AHEAD_MILLIS),
+            times: start..=search.end.unwrap_or(log.now() + AHEAD_MILLIS),
             attributes,
         })
     }
 
-    /// Reads the archive in the asker's turn. That lasts as long as the work, also if the client hangs up.
+    /// Runs `work` under the requester's queue permit. The permit is held until the work ends, even
+    /// if the client disconnects.
     pub async fn in_turn<T: Send + 'static>(
         self,
-        cluster: &Cluster,
+        log: &AuditLog,
         work: impl FnOnce(&Archive) -> Result<T, ArchiveError> + Send + 'static,
     ) -> Result<T, ServiceError> {
-        let turn = cluster.trail.searches.of(self.asker.as_u64()).await;
-        cluster
-            .trail
-            .with(move |archive| {
-                let _turn = turn;
-                work(archive)
-            })
-            .await
+        let permit = log.searches.of(self.requester.as_u64()).await;
+        log.with(move |archive| {
+            let _permit = permit;
+            work(archive)
+        })
+        .await
     }
 
-    /// One page, and the token of the next. A token is good at every node.
+    /// Returns one page of events and the token of the next page, which is valid on every node.
     pub async fn search(
         self,
-        cluster: &Cluster,
+        log: &AuditLog,
         search: &Search,
     ) -> Result<(Vec<Found>, String), ServiceError> {
-        let (filter, limit) = (self.filter(cluster, search)?, search.limit);
-        let mac = Mac::new(&cluster.cluster_key, "audit page v1");
-        let asked =
+        let (filter, limit) = (self.filter(log, search)?, search.limit);
+        let mac = Mac::new(&log.cluster.cluster_key, "audit page v1");
+        let parameters =
             serde_json::json!([filter.account, search.attributes, search.start, search.end]);
-        let asked = merkle::leaf([asked.to_string().as_bytes()]);
+        let parameters = merkle::leaf([parameters.to_string().as_bytes()]);
         let read = || {
             let payload = mac.read(&search.token).ok()?;
-            let (time, rest) = payload.strip_prefix(&asked)?.split_first_chunk()?;
+            let (time, rest) = payload.strip_prefix(&parameters)?.split_first_chunk()?;
             Some((u64::from_be_bytes(*time), u64::from_be_bytes(*rest.first_chunk()?)))
         };
         let foreign = || {
@@ -153,8 +155,8 @@ impl Reader {
             )
         };
         let cursor = (!search.token.is_empty()).then(|| read().ok_or_else(foreign)).transpose()?;
-        let view = cluster.views.load();
-        let page = self.in_turn(cluster, move |archive| {
+        let view = log.cluster.views.load();
+        let page = self.in_turn(log, move |archive| {
             archive.search(&filter, cursor, limit, |node| {
                 view.directory.speaks_for(node, self.account)
             })
@@ -162,16 +164,17 @@ impl Reader {
         let page = page.await?;
         let token = page.next.map(|(time, hash)| {
             mac.write_word(|salt| {
-                [&asked[..], &time.to_be_bytes(), &hash.to_be_bytes(), &salt.to_be_bytes()].concat()
+                [&parameters[..], &time.to_be_bytes(), &hash.to_be_bytes(), &salt.to_be_bytes()]
+                    .concat()
             })
         });
         Ok((page.events, token.unwrap_or_default()))
     }
 
-    /// The sinks that get the account's records, each with the node that delivers.
-    pub async fn sinks(self, cluster: &Cluster) -> Result<Vec<(u64, SinkStatus)>, ServiceError> {
-        let mut all = sinks::statuses(cluster, self.account).await?;
-        if self.asker.as_u64() != super::operator(cluster) {
+    /// Returns the sinks that receive the account's events, each with the node that delivers to it.
+    pub async fn sinks(self, log: &AuditLog) -> Result<Vec<(u64, SinkStatus)>, ServiceError> {
+        let mut all = sinks::statuses(log, self.account).await?;
+        if self.requester.as_u64() != log.operator() {
             // The reason may name paths and hosts.
             for (_, status) in all.iter_mut().filter(|(_, s)| s.account == 0 && !s.error.is_empty())
             {

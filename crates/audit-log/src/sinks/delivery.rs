@@ -1,7 +1,7 @@
-//! Delivers the trail to one sink: at least once, in the order of arrival, from the archive alone.
+//! Delivers the archive to one sink, at least once and in order of arrival.
 //!
-//! The time of a file or digest is durable before the file is sent. So a delivery that is repeated
-//! writes the same files again, and leaves none behind that no digest lists.
+//! The timestamp of a file or digest is durable before the file is sent. A retry therefore writes
+//! the same files again, and leaves none behind that no digest lists.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -13,34 +13,33 @@ use tidegate_audit::{
     files::{Chain, Layout, below_prefix},
 };
 use tidegate_authn::{JwsAlgorithm, TokenKey, payload_hash};
+use tidegate_net::{egress::Fetcher, telemetry::metrics::SinkLabel};
 use tidegate_replica::GroupId;
 use tokio::sync::{OnceCell, Semaphore};
 
-use super::{REPORT_MILLIS, Sink, check_allowed};
-use crate::{
-    log::{now, operator, report},
-    writer,
-};
-use tidegate_api::{context, jwks_cache::Fetcher};
-use tidegate_cluster::cluster::Cluster;
-use tidegate_net::telemetry::metrics::SinkLabel;
+use super::{REPORT_MILLIS, Sink, check_allowed, transport};
+use crate::{backlog::DAY_MILLIS, blocks, log::AuditLog};
 
-/// The pause between two looks at the archive, and the longest one after failures.
-const PAUSE: (Duration, Duration) = (Duration::from_secs(1), Duration::from_secs(30));
-/// A sink that has failed so many times in a row raises the alarm.
-const TRIES: u32 = 3;
-/// Bytes of events that are read for log files at once, and for one batch of a stream.
-const BYTES_MAX: (usize, usize) = (4 << 20, 128 << 10);
-/// Sinks of accounts that deliver at once, of those that work and of those that fail each.
-const AT_ONCE_MAX: usize = 8;
-/// A last digest this far ahead was made under a wrong clock, and the next one does not wait for it.
-const WRONG_MILLIS: u64 = 86_400_000;
-/// The fact with this node's RSA key, sealed.
+/// How often the archive is polled for new events.
+const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum delay between retries.
+const BACKOFF_MAX: Duration = Duration::from_secs(30);
+/// Consecutive failures that raise an alarm.
+const ALARM_AFTER_FAILURES: u32 = 3;
+/// Bytes of events read at once for log files.
+const FILE_BYTES_MAX: usize = 4 << 20;
+/// Bytes of events in one syslog or webhook batch.
+const BATCH_BYTES_MAX: usize = 128 << 10;
+/// Concurrent deliveries to accounts' sinks. Healthy and failing sinks each have this limit.
+const CONCURRENCY_MAX: usize = 8;
+/// A digest this far in the future was made under a wrong clock; the next one does not wait for it.
+const CLOCK_SKEW_MAX_MILLIS: u64 = DAY_MILLIS;
+/// Name of the fact that stores this node's encrypted RSA key.
 const DIGEST_KEY: &str = "digest-key";
 
 type Failure = Box<dyn core::error::Error + Send + Sync>;
 
-/// The things that all sinks of a node share.
+/// State shared by all of a node's delivery tasks.
 pub(super) struct Shared {
     key: OnceCell<TokenKey>,
     working: Semaphore,
@@ -51,8 +50,8 @@ impl Default for Shared {
     fn default() -> Self {
         Self {
             key: OnceCell::new(),
-            working: Semaphore::new(AT_ONCE_MAX),
-            failing: Semaphore::new(AT_ONCE_MAX),
+            working: Semaphore::new(CONCURRENCY_MAX),
+            failing: Semaphore::new(CONCURRENCY_MAX),
         }
     }
 }
@@ -73,32 +72,29 @@ struct Cursor {
     digested: u64,
 }
 
-async fn recall<T: DeserializeOwned + Default>(
-    cluster: &Cluster,
-    name: String,
-) -> Result<T, Failure> {
-    let fact = cluster.trail.with(move |archive| archive.fact(&name)).await?;
+async fn load<T: DeserializeOwned + Default>(log: &AuditLog, name: String) -> Result<T, Failure> {
+    let fact = log.with(move |archive| archive.fact(&name)).await?;
     Ok(fact.map(|fact| serde_json::from_slice(&fact)).transpose()?.unwrap_or_default())
 }
 
-async fn digest_key(cluster: &Cluster) -> Result<TokenKey, Failure> {
-    let sealed = cluster.trail.with(|archive| archive.fact(DIGEST_KEY)).await?;
+async fn digest_key(log: &AuditLog) -> Result<TokenKey, Failure> {
+    let sealed = log.with(|archive| archive.fact(DIGEST_KEY)).await?;
     if let Some(plain) =
-        sealed.and_then(|sealed| cluster.cluster_key.open(DIGEST_KEY, &sealed).ok())
+        sealed.and_then(|sealed| log.cluster.cluster_key.open(DIGEST_KEY, &sealed).ok())
     {
         return Ok(TokenKey::from_pkcs8(JwsAlgorithm::Rs256, &plain)?);
     }
     let key = tokio::task::spawn_blocking(|| TokenKey::generate(JwsAlgorithm::Rs256)).await??;
-    let [_, _, _, _, nonce @ ..] = context::draw(cluster);
+    let [_, _, _, _, nonce @ ..] = log.random_id();
     let fact =
-        (DIGEST_KEY.to_owned(), cluster.cluster_key.seal(DIGEST_KEY, &key.to_pkcs8()?, nonce)?);
-    cluster.trail.with(|archive| archive.append(&[], &[fact], 0)).await?;
+        (DIGEST_KEY.to_owned(), log.cluster.cluster_key.seal(DIGEST_KEY, &key.to_pkcs8()?, nonce)?);
+    log.with(|archive| archive.append(&[], &[fact], 0)).await?;
     Ok(key)
 }
 
-fn is_open(cluster: &Cluster, account: u64) -> bool {
+fn is_open(log: &AuditLog, account: u64) -> bool {
     tidegate_policy::AccountId::from_u64(account)
-        .is_ok_and(|id| cluster.views.load().directory.account(id).is_some())
+        .is_ok_and(|id| log.cluster.views.load().directory.account(id).is_some())
 }
 
 fn layout(status: &SinkStatus, account: u64) -> Layout<'_> {
@@ -112,7 +108,7 @@ fn layout(status: &SinkStatus, account: u64) -> Layout<'_> {
 }
 
 struct Delivery<'d> {
-    cluster: &'d Cluster,
+    log: &'d AuditLog,
     shared: &'d Shared,
     sink: Sink,
     cursor: Cursor,
@@ -121,9 +117,8 @@ struct Delivery<'d> {
 }
 
 impl Delivery<'_> {
-    fn dialer(&self) -> &Fetcher {
-        let [of_operator, of_accounts] = &self.cluster.trail.dialers;
-        if self.sink.account == 0 { of_operator } else { of_accounts }
+    fn egress(&self) -> &Fetcher {
+        if self.sink.account == 0 { &self.log.operator_egress } else { &self.log.account_egress }
     }
 
     fn chains(&self) -> String {
@@ -132,37 +127,36 @@ impl Delivery<'_> {
 
     async fn save(&mut self, cursor: Cursor, mut facts: Vec<Fact>) -> Result<(), Failure> {
         facts.push((format!("sink/{}", self.sink.id), serde_json::to_vec(&cursor)?));
-        self.cluster.trail.with(move |archive| archive.append(&[], &facts, 0)).await?;
+        self.log.with(move |archive| archive.append(&[], &facts, 0)).await?;
         self.cursor = cursor;
         Ok(())
     }
 
-    /// Tells all nodes the sink's state and new digests, in one write with the facts.
+    /// Publishes the sink's status and new digests to all nodes, atomically with `facts`.
     async fn announce(&self, digests: Vec<DigestNote>, facts: Vec<Fact>) -> Result<(), Failure> {
         let contents =
             Contents { digests, statuses: vec![self.status.clone()], ..Contents::default() };
-        let (block, now) =
-            (writer::notes(self.cluster, Kind::Delivery, contents), now(self.cluster));
-        self.cluster.trail.with(move |archive| archive.append(&[block], &facts, now)).await?;
+        let (block, now) = (blocks::notes(self.log, Kind::Delivery, contents), self.log.now());
+        self.log.with(move |archive| archive.append(&[block], &facts, now)).await?;
         Ok(())
     }
 
     /// Sends one batch to syslog or a webhook. True if more is waiting.
     async fn stream(&mut self) -> Result<bool, Failure> {
         let (Sink { account, since, target, .. }, after) = (self.sink.clone(), self.cursor.row);
-        let read = self.cluster.trail.with(move |archive| {
+        let read = self.log.with(move |archive| {
             let end = archive.end()?.max(after);
-            let (mut events, row) = archive.events(after, end, (account, since), BYTES_MAX.1)?;
+            let (mut events, row) =
+                archive.events(after, end, (account, since), BATCH_BYTES_MAX)?;
             events.retain(|found| {
                 !target.alarms_only || found.event.is_report && found.event.name == alarms::EVENT
             });
-            Ok(((!events.is_empty()).then(|| target.batch(&events)), row, end))
+            Ok(((!events.is_empty()).then(|| transport::batch(&target, &events)), row, end))
         });
         let (batch, row, end) = read.await?;
         if let Some(batch) = batch {
-            self.sink.target.post(self.dialer(), batch).await?;
-            self.save(Cursor { row, delivered: now(self.cluster), ..self.cursor }, Vec::new())
-                .await?;
+            transport::post(&self.sink.target, self.egress(), batch).await?;
+            self.save(Cursor { row, delivered: self.log.now(), ..self.cursor }, Vec::new()).await?;
         }
         self.cursor.row = row;
         Ok(row < end)
@@ -172,18 +166,17 @@ impl Delivery<'_> {
     async fn logs(&mut self) -> Result<(), Failure> {
         let (mut cursor, scope) = (self.cursor, (self.sink.account, self.sink.since));
         let read = self
-            .cluster
-            .trail
-            .with(move |archive| archive.events(cursor.row, cursor.upto, scope, BYTES_MAX.0));
+            .log
+            .with(move |archive| archive.events(cursor.row, cursor.upto, scope, FILE_BYTES_MAX));
         let (events, row) = read.await?;
         let mut accounts: BTreeMap<u64, Vec<Found>> = BTreeMap::new();
         for found in events {
-            // A taken node could name any number of accounts.
+            // A compromised node could name any number of accounts.
             let named = found.event.account;
-            let is_real = is_open(self.cluster, named)
-                || self.cluster.views.load().directory.was_closed(named);
+            let is_real = is_open(self.log, named)
+                || self.log.cluster.views.load().directory.was_closed(named);
             accounts
-                .entry(if is_real { named } else { operator(self.cluster) })
+                .entry(if is_real { named } else { self.log.operator() })
                 .or_default()
                 .push(found);
         }
@@ -191,12 +184,18 @@ impl Delivery<'_> {
         for (account, events) in accounts {
             let name = format!("{}{account:012}", self.chains());
             let (mut chain, status): (Chain, _) =
-                (recall(self.cluster, name.clone()).await?, self.status.clone());
+                (load(self.log, name.clone()).await?, self.status.clone());
             let made = tokio::task::spawn_blocking(move || {
                 (chain.log(&layout(&status, account), &events, cursor.round), chain)
             });
             let (file, chain) = made.await?;
-            self.sink.target.put(self.dialer(), file, self.cluster.platform.real_wall()).await?;
+            transport::put(
+                &self.sink.target,
+                self.egress(),
+                file,
+                self.log.cluster.platform.real_wall(),
+            )
+            .await?;
             facts.push((name, serde_json::to_vec(&chain)?));
             cursor.delivered = cursor.round;
         }
@@ -209,8 +208,7 @@ impl Delivery<'_> {
         loop {
             let prefix = self.chains();
             let chains = self
-                .cluster
-                .trail
+                .log
                 .with(move |archive| archive.facts(&prefix, &after, Block::ITEMS_MAX - 1))
                 .await?;
             let Some((last, _)) = chains.last() else { break };
@@ -219,19 +217,22 @@ impl Delivery<'_> {
             for (name, chain) in chains {
                 let account: u64 = name.rsplit('/').next().unwrap_or_default().parse()?;
                 let mut chain: Chain = serde_json::from_slice(&chain)?;
-                if chain.start > end + WRONG_MILLIS {
+                if chain.start > end + CLOCK_SKEW_MAX_MILLIS {
                     chain.start = end.saturating_sub(1_000);
                 }
-                if chain.start >= end || chain.files.is_empty() && !is_open(self.cluster, account) {
+                if chain.start >= end || chain.files.is_empty() && !is_open(self.log, account) {
                     continue;
                 }
                 let file = chain.close(&layout(&self.status, account), key, end)?;
                 let (key, hash) =
                     (below_prefix(&file.key).to_owned(), payload_hash(file.text.as_bytes()));
-                self.sink
-                    .target
-                    .put(self.dialer(), file, self.cluster.platform.real_wall())
-                    .await?;
+                transport::put(
+                    &self.sink.target,
+                    self.egress(),
+                    file,
+                    self.log.cluster.platform.real_wall(),
+                )
+                .await?;
                 notes.push(DigestNote { account, sink: self.status.name.clone(), end, key, hash });
                 facts.push((name, serde_json::to_vec(&chain)?));
             }
@@ -243,11 +244,11 @@ impl Delivery<'_> {
 
     /// Takes the next step of a round of files. True if more is waiting.
     async fn files(&mut self) -> Result<bool, Failure> {
-        let (cluster, cursor, shared) = (self.cluster, self.cursor, self.shared);
-        if !cluster.views.load().directory.votes(cluster.me.0, GroupId::DIRECTORY) {
+        let (log, cursor, shared) = (self.log, self.cursor, self.shared);
+        if !log.cluster.views.load().directory.votes(log.cluster.me.0, GroupId::DIRECTORY) {
             return Err(format!(
                 "only a voter of the directory signs digests, and {} is none",
-                cluster.me
+                log.cluster.me
             )
             .into());
         }
@@ -263,12 +264,12 @@ impl Delivery<'_> {
             )
             .into());
         }
-        let key = shared.key.get_or_try_init(|| digest_key(cluster)).await?;
+        let key = shared.key.get_or_try_init(|| digest_key(log)).await?;
         self.status.public_key = key.public_key().to_vec().into();
-        let (settings, round) = (&cluster.config.audit, now(cluster) / 1_000 * 1_000);
+        let (settings, round) = (&log.cluster.config.audit, log.now() / 1_000 * 1_000);
         let is_closing = round / settings.digests_every_ms
             > cursor.digested / settings.digests_every_ms
-            || cursor.digested > round + WRONG_MILLIS;
+            || cursor.digested > round + CLOCK_SKEW_MAX_MILLIS;
         if cursor.row < cursor.upto {
             self.logs().await?;
         } else if cursor.is_closing {
@@ -276,7 +277,7 @@ impl Delivery<'_> {
         } else if is_closing
             || round / settings.files_every_ms != cursor.round / settings.files_every_ms
         {
-            let upto = cluster.trail.with(tidegate_archive::Archive::end).await?;
+            let upto = log.with(tidegate_archive::Archive::end).await?;
             self.save(Cursor { upto, round, is_closing, ..cursor }, Vec::new()).await?;
         } else {
             return Ok(false);
@@ -286,15 +287,15 @@ impl Delivery<'_> {
 
     async fn step(&mut self, has_failed: bool) -> Result<bool, Failure> {
         if !self.is_loaded {
-            self.cursor = recall(self.cluster, format!("sink/{}", self.sink.id)).await?;
+            self.cursor = load(self.log, format!("sink/{}", self.sink.id)).await?;
             self.is_loaded = true;
         }
-        let lane = if has_failed { &self.shared.failing } else { &self.shared.working };
-        let _place = if self.sink.account == 0 {
+        let limiter = if has_failed { &self.shared.failing } else { &self.shared.working };
+        let _permit = if self.sink.account == 0 {
             None
         } else {
-            check_allowed(self.cluster, &self.sink.target)?;
-            Some(lane.acquire().await?)
+            check_allowed(self.log, &self.sink.target)?;
+            Some(limiter.acquire().await?)
         };
         // The operator can change the secret without a restart.
         if let Some(path) = &self.sink.secret_file {
@@ -307,8 +308,8 @@ impl Delivery<'_> {
     }
 }
 
-/// Runs until the sink is deleted.
-pub(super) async fn run(cluster: Arc<Cluster>, shared: Arc<Shared>, sink: Sink) {
+/// Delivers to the sink until the task is aborted.
+pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<Shared>, sink: Sink) {
     let (name, kind, account) = (sink.target.name.clone(), sink.target.kind.clone(), sink.account);
     let (bucket, prefix) = sink.target.bucket().unwrap_or_default();
     let status = SinkStatus {
@@ -317,18 +318,18 @@ pub(super) async fn run(cluster: Arc<Cluster>, shared: Arc<Shared>, sink: Sink) 
         kind,
         bucket,
         prefix,
-        region: cluster.region.to_string(),
+        region: log.cluster.region.to_string(),
         ..SinkStatus::default()
     };
     let mut delivery = Delivery {
-        cluster: &cluster,
+        log: &log,
         shared: &shared,
         sink,
         cursor: Cursor::default(),
         is_loaded: false,
         status,
     };
-    let (mut failures, mut told) = (0_u32, (0, SinkStatus::default()));
+    let (mut failures, mut announced) = (0_u32, (0, SinkStatus::default()));
     loop {
         let stepped = delivery.step(failures > 0).await;
         failures = if stepped.is_ok() { 0 } else { failures.saturating_add(1) };
@@ -339,34 +340,32 @@ pub(super) async fn run(cluster: Arc<Cluster>, shared: Arc<Shared>, sink: Sink) 
             .err()
             .map(|error| tidegate_audit::cut(&error.to_string()))
             .unwrap_or_default();
-        if failures == TRIES {
-            let owner = if account == 0 { operator(&cluster) } else { account };
-            report(
-                &cluster,
-                Rule::SinkFailed,
-                owner,
-                format!("the sink {name} fails: {}", status.error),
-            );
+        if failures == ALARM_AFTER_FAILURES {
+            let owner = if account == 0 { log.operator() } else { account };
+            log.report(Rule::SinkFailed, owner, format!("the sink {name} fails: {}", status.error));
         }
         if account == 0 {
-            cluster
+            log.cluster
                 .metrics
                 .audit_sink_failing
                 .get_or_create(&SinkLabel { sink: name.clone() })
-                .set((failures >= TRIES).into());
+                .set((failures >= ALARM_AFTER_FAILURES).into());
         }
-        let age = now(&cluster).abs_diff(told.0);
-        let is_news = status.error != told.1.error
-            || *status != told.1
-                && (told.1.delivered == 0 || age >= cluster.config.audit.files_every_ms);
-        if (is_news || age >= REPORT_MILLIS)
+        let age = log.now().abs_diff(announced.0);
+        let has_changed = status.error != announced.1.error
+            || *status != announced.1
+                && (announced.1.delivered == 0 || age >= log.cluster.config.audit.files_every_ms);
+        if (has_changed || age >= REPORT_MILLIS)
             && delivery.announce(Vec::new(), Vec::new()).await.is_ok()
         {
-            told = (now(&cluster), delivery.status.clone());
+            announced = (log.now(), delivery.status.clone());
         }
         match stepped {
             Ok(true) => tokio::task::yield_now().await,
-            _ => tokio::time::sleep(PAUSE.0.saturating_mul(failures.max(1)).min(PAUSE.1)).await,
+            _ => {
+                tokio::time::sleep(POLL_INTERVAL.saturating_mul(failures.max(1)).min(BACKOFF_MAX))
+                    .await
+            }
         }
     }
 }

@@ -1,0 +1,91 @@
+//! The interface through which the request pipeline writes events.
+
+use core::time::Duration;
+use std::sync::atomic::Ordering;
+
+use prost::Message as _;
+use tidegate_audit::{Event, Failure, Identity};
+use tidegate_aws_protocol::Code;
+use tidegate_service::ServiceError;
+
+use crate::{backlog::Payer, log::AuditLog, outbox};
+
+/// How often a request polls for room in a full backlog before it responds anyway.
+const BACKPRESSURE_POLLS: u32 = 100;
+const BACKPRESSURE_INTERVAL: Duration = Duration::from_millis(10);
+
+impl AuditLog {
+    /// Returns true if the caller's daily budget has room for another event.
+    pub fn admits(&self, payer: Payer, identity: &Identity, operation: &str) -> bool {
+        self.backlog.lock().admits(payer, identity, operation)
+    }
+
+    /// Queues a request's event for signing. A vital event may use the backlog's reserve.
+    pub fn append(&self, event: &Event, payer: Payer, is_vital: bool) {
+        let encoded = event.encode_to_vec();
+        self.backlog.lock().push_encoded(encoded, payer, is_vital);
+    }
+
+    /// Queues a data event, such as an authorization decision, without waiting.
+    pub fn append_data_event(&self, event: &Event) {
+        let mut backlog = self.backlog.lock();
+        backlog.push(event, false);
+        if backlog.is_crowded() {
+            self.hurry.notify_one();
+        }
+    }
+
+    /// Queues the event of a client that has not authenticated, such as a failed sign-in. These
+    /// have separate budgets, so they never throttle an account; beyond the budget they are only
+    /// counted. `is_bounded` is true if a lockout limits the number of such events.
+    pub fn append_unauthenticated(&self, event: &Event, is_bounded: bool) {
+        if !self.backlog.lock().push_try(event, is_bounded) {
+            self.count_failure(&event.address, "", Code::AccessDenied);
+        }
+    }
+
+    /// Counts a request that failed before its caller was known. The counts are written as one
+    /// aggregated event per source.
+    pub fn count_failure(&self, address: &str, access_key: &str, code: Code) {
+        let (error_code, _, is_client_error) = code.row();
+        if !is_client_error || code == Code::Throttling {
+            return;
+        }
+        let view = self.cluster.views.load();
+        let account = view
+            .directory
+            .account_of_key(access_key)
+            .and_then(|account| view.account(account).ok())
+            .filter(|state| state.access_key(access_key).is_some())
+            .map(|state| state.id().as_u64());
+        let failure = Failure { address, access_key, account, error_code, time: self.now() };
+        self.failures.lock().count(failure);
+    }
+
+    /// Makes an event durable before the response is sent.
+    ///
+    /// # Errors
+    /// `DiskFull` if the event could not be stored and `can_reject` is set. Credentials can still
+    /// be withheld at this point, but a committed change cannot be undone.
+    pub async fn persist(&self, event: &Event, can_reject: bool) -> Result<(), ServiceError> {
+        if can_reject {
+            self.check_writable()?;
+        }
+        if outbox::persist(self, event).await.is_ok() {
+            return Ok(());
+        }
+        self.troubles.lock().insert("its store has not taken records that must be durable");
+        if can_reject { self.unrecorded() } else { Ok(()) }
+    }
+
+    /// Delays the calling request, for at most a second, while the backlog is full.
+    pub async fn backpressure(&self) {
+        for _ in 0..BACKPRESSURE_POLLS {
+            if !self.backlog.lock().is_crowded() || self.is_failing.load(Ordering::Acquire) {
+                return;
+            }
+            self.hurry.notify_one();
+            tokio::time::sleep(BACKPRESSURE_INTERVAL).await;
+        }
+    }
+}

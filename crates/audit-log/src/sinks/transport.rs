@@ -1,0 +1,152 @@
+//! Sends bytes to each kind of sink: a directory, S3, syslog or a webhook.
+
+use std::{
+    fs::{self, DirBuilder},
+    io::{self, Write as _},
+    os::unix::fs::DirBuilderExt as _,
+    path::Path,
+    time::Duration,
+};
+
+use http::Request;
+use tidegate_audit::{
+    Found, alarms,
+    files::{self, File},
+};
+use tidegate_authn::{Secret, amz_date, payload_hash, sign_put};
+use tidegate_aws_protocol::GLOBAL_REGION;
+use tidegate_cluster::config::audit::Target;
+use tidegate_net::egress::Fetcher;
+use tidegate_policy::UnixMillis;
+use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+
+/// Timeout for one file or batch.
+const TIMEOUT: Duration = Duration::from_secs(20);
+
+/// Writes a file atomically and durably.
+fn write_file(root: &Path, key: &str, bytes: &[u8]) -> io::Result<()> {
+    let path = root.join(key);
+    let temporary = path.with_extension("part");
+    DirBuilder::new().recursive(true).mode(0o750).create(path.parent().unwrap_or(root))?;
+    // An attacker may have placed a symlink to one of the node's own files there.
+    let _none = fs::remove_file(&temporary);
+    let mut file = fs::File::create_new(&temporary)?;
+    file.write_all(bytes)?;
+    file.sync_all()?;
+    fs::rename(temporary, &path)?;
+    let mut folders = path.ancestors().skip(1).take_while(|folder| folder.starts_with(root));
+    folders.try_for_each(|folder| fs::File::open(folder)?.sync_all())
+}
+
+/// Formats an event by RFC 5424, with the length before it by RFC 5425.
+fn syslog_frame(found: &Found) -> String {
+    // The facility "log audit", as a warning or as information.
+    let priority = if found.event.name == alarms::EVENT { 108 } else { 110 };
+    let line = format!(
+        "<{priority}>1 {} n{} tidegate - - - {}",
+        UnixMillis(found.event.time),
+        found.node,
+        found.record()
+    );
+    format!("{} {line}", line.len())
+}
+
+async fn with_timeout(work: impl Future<Output = Result<(), String>>) -> Result<(), String> {
+    let timed_out = |_| format!("it did not answer within {} s", TIMEOUT.as_secs());
+    tokio::time::timeout(TIMEOUT, work).await.map_err(timed_out)?
+}
+
+/// Delivers a log file or a digest.
+pub(super) async fn put(
+    target: &Target,
+    egress: &Fetcher,
+    file: File,
+    now: UnixMillis,
+) -> Result<(), String> {
+    let File { key, text, signature } = file;
+    let blocked = |error: tokio::task::JoinError| error.to_string();
+    let body = tokio::task::spawn_blocking(move || files::gzip(&text)).await.map_err(blocked)?;
+    let body = body.map_err(|error| error.to_string())?;
+    if target.kind == "folder" {
+        let root = std::path::PathBuf::from(&target.address);
+        let written = tokio::task::spawn_blocking(move || {
+            if !signature.is_empty() {
+                write_file(&root, &format!("{key}.signature"), signature.as_bytes())?;
+            }
+            write_file(&root, &key, &body)
+        });
+        return with_timeout(async {
+            written.await.map_err(blocked)?.map_err(|e| format!("{}: {e}", target.address))
+        })
+        .await;
+    }
+    let (url, hash, date) = (target.url(), payload_hash(&body), amz_date(now));
+    let host = url.authority().map(ToString::to_string).unwrap_or_default();
+    let path = format!("/{}/{key}", target.bucket().unwrap_or_default().0);
+    // Buckets with Object Lock require the checksum.
+    let checksum = base64::Engine::encode(
+        &base64::prelude::BASE64_STANDARD,
+        hex::decode(&hash).unwrap_or_default(),
+    );
+    let mut headers = vec![
+        ("host", &*host),
+        ("x-amz-checksum-sha256", &checksum),
+        ("x-amz-content-sha256", &hash),
+        ("x-amz-date", &date),
+    ];
+    if !signature.is_empty() {
+        headers.extend([
+            ("x-amz-meta-signature", &*signature),
+            ("x-amz-meta-signature-algorithm", files::SIGNATURE_ALGORITHM),
+        ]);
+    }
+    let region = if target.region.is_empty() { GLOBAL_REGION } else { &target.region };
+    let signed = sign_put(
+        &target.access_key_id,
+        &Secret::new(target.secret.clone()),
+        region,
+        &path,
+        &headers,
+    );
+    let request = Request::put(&path).header("authorization", signed);
+    let request =
+        headers.into_iter().fold(request, |request, (name, value)| request.header(name, value));
+    with_timeout(egress.send(&url, request, body.into())).await
+}
+
+/// Formats events for syslog or a webhook.
+pub(super) fn batch(target: &Target, events: &[Found]) -> String {
+    if target.kind == "syslog" {
+        events.iter().map(syslog_frame).collect()
+    } else {
+        files::records(events)
+    }
+}
+
+/// Delivers a batch.
+pub(super) async fn post(target: &Target, egress: &Fetcher, batch: String) -> Result<(), String> {
+    let url = target.url();
+    if target.kind == "syslog" {
+        return with_timeout(async {
+            let mut stream = egress.dial(&url).await?;
+            stream.write_all(batch.as_bytes()).await.map_err(|e| e.to_string())?;
+            stream.shutdown().await.map_err(|e| e.to_string())?;
+            // Syslog has no acknowledgment. A server that closes without a reset has read
+            // everything.
+            match stream.read(&mut [0]).await {
+                Ok(0) => Ok(()),
+                Ok(_) => Err("it answers, which no syslog server does".to_owned()),
+                Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => Ok(()),
+                Err(error) => Err(error.to_string()),
+            }
+        })
+        .await;
+    }
+    let mut request = Request::post(url.path_and_query().map_or("/", |path| path.as_str()))
+        .header("host", url.authority().map_or("", |host| host.as_str()))
+        .header("content-type", "application/json");
+    if !target.secret.is_empty() {
+        request = request.header("authorization", format!("Bearer {}", target.secret));
+    }
+    with_timeout(egress.send(&url, request, batch.into())).await
+}
