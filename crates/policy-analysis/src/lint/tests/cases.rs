@@ -1,8 +1,8 @@
 //! For each code a policy that has it, and one that nearly has it and is clean.
 
 use super::LintCode::{self, *};
-use tidegate_policy::{
-    Identity, PolicyKind, Resource, ResourceControl, ServiceControl, Session, Trust,
+use tidegate_policy::PolicyKind::{
+    self, Identity, Resource, ResourceControl, ServiceControl, Session, Trust,
 };
 
 /// A statement stands for the policy of version 2012-10-17 that has it alone.

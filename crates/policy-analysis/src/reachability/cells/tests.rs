@@ -83,7 +83,7 @@ proptest! {
         }
         for (text, pattern) in globs.iter().zip(&patterns) {
             for other in every_text() {
-                prop_assert_eq!(pattern.matches(&other), crate::wildcard_matches(text, &other));
+                prop_assert_eq!(pattern.matches(&other), tidegate_policy::wildcard_matches(text, &other));
             }
         }
     }
