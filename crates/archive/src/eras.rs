@@ -11,9 +11,11 @@ use crate::{
     Archive, ArchiveError, Result, ids, lists, rows, run, runs,
     table::{ERAS, LISTS, SUMMARIES, TERMS, Table},
     value,
-    write::EPOCH_WEIGHT,
 };
 
+/// The weight of an epoch: its events, and some for each block. Its index then has about a megabyte,
+/// which one write may touch all over.
+pub(crate) const EPOCH_WEIGHT: usize = if cfg!(test) { 64 } else { 16_384 };
 /// Epochs of an era. Each has a bit of a `u32`.
 const ERA: u64 = if cfg!(test) { 2 } else { 32 };
 /// A summary gives up on a term with more events, a sixteenth of a full era. Its first epochs fill a page.

@@ -8,9 +8,6 @@ use crate::{
     Archive, Fact, Result, block, eras, ids, lists, notes, rows, run, table::TERMS, value,
 };
 
-/// The weight of an epoch: its events, and some for each block. Its index then has about a megabyte,
-/// which one write may touch all over.
-pub(crate) const EPOCH_WEIGHT: usize = if cfg!(test) { 64 } else { 16_384 };
 const BLOCK_WEIGHT: usize = 3;
 /// An epoch expires as a whole, so it ends after a day.
 const EPOCH_MILLIS: u64 = 86_400_000;
@@ -29,7 +26,7 @@ fn epoch(
 ) -> Result<u64> {
     let sql = "UPDATE epochs SET oldest = min(oldest, ?1), newest = max(newest, ?2), weight = weight + ?3
         WHERE epoch = (SELECT max(epoch) FROM epochs) AND is_indexed AND weight < ?5 AND abs(?4 - began) < ?6";
-    if run(db, sql, (oldest, newest, weight, now, EPOCH_WEIGHT, EPOCH_MILLIS))? == 0 {
+    if run(db, sql, (oldest, newest, weight, now, eras::EPOCH_WEIGHT, EPOCH_MILLIS))? == 0 {
         lists::merge(archive, db)?;
         run(db, "INSERT INTO epochs VALUES (NULL, ?, ?, ?, ?, 1)", (now, oldest, newest, weight))?;
     }

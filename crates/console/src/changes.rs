@@ -4,9 +4,10 @@ use tidegate_policy::aws_managed;
 
 use crate::{
     form::is_parameter,
-    frame::Page,
     kind::Kind,
+    managed_policies::{FIRST_POLICIES, policy_arn},
     node::Refusal,
+    outcome::Outcome,
     pages::{credentials, development, editor, people, quarantine},
     request::link,
     visit::Visit,
@@ -41,30 +42,6 @@ const OPERATIONS: &[&str] = &[
     "DeletePolicyVersion",
     "UpdateAssumeRolePolicy",
 ];
-
-/// The policies of AWS that a new user is offered: each one's field, name and label.
-pub(crate) const FIRST_POLICIES: [(&str, &str, &str); 2] = [
-    (
-        "may_log_in",
-        "SignInLocalDevelopmentAccess",
-        "May use aws login (SignInLocalDevelopmentAccess)",
-    ),
-    ("may_read", "IAMReadOnlyAccess", "May read IAM (IAMReadOnlyAccess)"),
-];
-
-/// The end of a change that has succeeded.
-pub(crate) enum Outcome {
-    Redirect(String),
-    /// A page that can be shown only once: a secret or a receipt.
-    Show(Page),
-}
-
-impl Outcome {
-    /// Goes back to the form's page, which waits until it shows the change of this token.
-    pub(crate) fn back(visit: &Visit<'_>, token: &str) -> Self {
-        Self::Redirect(visit.request.with("saved", token))
-    }
-}
 
 pub(crate) async fn carry_out(visit: &Visit<'_>) -> Result<Outcome, Refusal> {
     match visit.posted("Action") {
@@ -125,19 +102,6 @@ fn parameters<'a>(visit: &Visit<'a>) -> Result<Vec<(&'a str, String)>, Refusal> 
         input.push(("PasswordResetRequired", "false".to_owned()));
     }
     Ok(input)
-}
-
-/// Completes the bare name of a policy: to AWS's policy of that name, or else to the account's.
-pub(crate) fn policy_arn(visit: &Visit<'_>, typed: &str) -> String {
-    if typed.starts_with("arn:") {
-        return typed.to_owned();
-    }
-    match aws_managed::all().iter().find(|policy| *policy.name == *typed) {
-        Some(policy) => {
-            format!("arn:{}:iam::aws:policy{}{typed}", visit.viewer.partition, policy.path)
-        }
-        None => visit.arn(&format!("policy/{typed}")),
-    }
 }
 
 /// Gives a new user the password and the policies that the form asks for. Returns the last token.

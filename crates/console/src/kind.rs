@@ -1,5 +1,7 @@
 //! The four kinds of entity, their names in IAM's operations, and the addresses of their pages.
 
+use tidegate_model::Collection;
+
 use crate::{request::link, words::short};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -11,6 +13,16 @@ pub(crate) enum Kind {
 }
 
 impl Kind {
+    /// Returns the resource on which listing this kind is authorized.
+    pub(crate) fn collection(self) -> Collection {
+        match self {
+            Self::User => Collection::Users,
+            Self::Group => Collection::Groups,
+            Self::Role => Collection::Roles,
+            Self::Policy => Collection::Policies,
+        }
+    }
+
     pub(crate) const ALL: [Self; 4] = [Self::User, Self::Group, Self::Role, Self::Policy];
 
     pub(crate) fn named(word: &str) -> Option<Self> {

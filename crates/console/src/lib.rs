@@ -25,6 +25,8 @@ mod form;
 mod frame;
 mod html;
 mod kind;
+mod managed_policies;
+mod outcome;
 mod pulse;
 mod section;
 mod trail;

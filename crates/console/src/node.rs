@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use tidegate_model::AccountState;
+use tidegate_model::{AccountState, Collection};
 use tidegate_policy::{AccountId, Explanation, Principal, UnixMillis};
 use tidegate_service::{Answered, Question, ServiceError, View};
 
@@ -33,7 +33,7 @@ pub trait Node: Sync {
     fn snapshot(
         &self,
         operation: &'static str,
-        kind: Option<&'static str>,
+        collection: Option<Collection>,
     ) -> BoxFuture<'_, Result<Snapshot, Refusal>>;
 
     /// Does what the operation `Explain` does, and decides again at earlier positions of the log.

@@ -3,11 +3,11 @@
 use futures::future::BoxFuture;
 
 use crate::{
-    Reply, Request,
-    changes::{self, Outcome},
+    Reply, Request, changes,
     frame::{self, Page},
     kind::Kind,
     node::{Node, Refusal},
+    outcome::Outcome,
     pages::{
         audit, cluster, development, editor, entity, home, list, map, policy, suggestions, why,
     },

@@ -16,13 +16,15 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use turmoil::{Sim, net::TcpStream};
 
 use crate::{
+    Failure,
     counts::Counts,
     hostile::soon,
+    network::{client, host},
+    outcome::Outcome,
     plan::NODES,
-    run::Outcome,
     stage::Stage,
-    workload::{Failure, Seen},
-    world::{Cluster, client, host},
+    workload::Seen,
+    world::Cluster,
 };
 
 const PORT: u16 = 7403;

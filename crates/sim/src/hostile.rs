@@ -26,13 +26,15 @@ use turmoil::Sim;
 
 pub(crate) use self::adversary::Adversary;
 use crate::{
+    Failure,
     loss::{Written, write},
+    network::{client, elapsed},
     office::ACCOUNT,
+    outcome::Outcome,
     plan::{NODES, VOTERS},
-    run::Outcome,
     stage::Stage,
-    workload::{Failure, Seen},
-    world::{CLIENTS_HOST, Cluster, client, elapsed},
+    workload::Seen,
+    world::{CLIENTS_HOST, Cluster},
 };
 
 /// A call of the operator may take this long.
@@ -203,7 +205,7 @@ pub(crate) fn run(sim: &mut Sim<'_>, cluster: &mut Cluster, seed: u64) -> Result
         stage.ask("evict", soon(async move || Ok(client(1, PATIENCE)?.send(&request).await?)))?;
     }
     let adversary = Adversary::new(&before, &stage.cluster.store(taken)?, random.random())?;
-    stage.cluster.take_over(stage.sim, taken, adversary.clone());
+    stage.cluster.take_over(stage.sim, taken, std::sync::Arc::new(adversary.clone()));
     let written = Written::default();
     stage.sim.client(CLIENTS_HOST, write(Rc::clone(&written)));
     stage.pass(random.random_range(1_000..4_000))?;

@@ -20,7 +20,9 @@ pub mod counts;
 mod guessing;
 mod hostile;
 mod loss;
+pub mod network;
 pub mod office;
+pub mod outcome;
 pub mod plan;
 pub mod pure;
 pub mod run;
@@ -32,3 +34,6 @@ pub mod workload;
 pub mod world;
 
 pub use tidegate_history::registers as history;
+
+/// Any error that ends a client or a run early.
+pub type Failure = Box<dyn std::error::Error>;

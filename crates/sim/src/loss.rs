@@ -19,12 +19,14 @@ use tidegate_proto::{
 use turmoil::Sim;
 
 use crate::{
+    Failure,
     counts::Counts,
+    network::{client, elapsed, host},
+    outcome::Outcome,
     plan::{NODES, VOTERS},
-    run::Outcome,
     stage::Stage,
-    workload::{Failure, Seen},
-    world::{CLIENTS_HOST, Cluster, client, elapsed, host},
+    workload::Seen,
+    world::{CLIENTS_HOST, Cluster},
 };
 
 /// The doctor must name a loss within this time after the witness has returned.

@@ -20,9 +20,9 @@ use tidegate_proto::{
 };
 
 use crate::{
+    Failure,
+    network::{address, client, elapsed},
     plan::{NODES, VOTERS},
-    workload::Failure,
-    world::{address, client, elapsed},
 };
 
 /// How long one try of a call may take.

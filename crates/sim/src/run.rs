@@ -7,14 +7,16 @@ use tokio::task::JoinSet;
 use turmoil::Sim;
 
 use crate::{
+    Failure,
     counts::{self, Counts},
     guessing,
     history::{self, What},
     hostile, loss,
     office::{self, SharedOffice},
+    outcome::Outcome,
     plan::{self, Event},
     scenario::{Scenario, ScenarioError, Story},
-    workload::{self, Failure, Seen, Shared},
+    workload::{self, Seen, Shared},
     world::{Bug, CLIENTS_HOST, Cluster, Files},
 };
 
@@ -49,21 +51,6 @@ pub struct Settings {
     pub only: Option<Vec<usize>>,
     /// What is wrong with the system on purpose.
     pub bug: Bug,
-}
-
-/// What came of it.
-#[derive(Debug)]
-pub struct Outcome {
-    /// What the clients saw.
-    pub seen: Seen,
-    /// What contradicts the promises.
-    pub violations: Vec<String>,
-    /// The faults, each with its place in the plan.
-    pub faults: Vec<(usize, Event)>,
-    /// What happened.
-    pub counts: Counts,
-    /// Time that was simulated.
-    pub simulated: Duration,
 }
 
 /// The faults of a run, each with its place in the plan.

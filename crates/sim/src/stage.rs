@@ -4,11 +4,7 @@ use std::time::Duration;
 
 use turmoil::Sim;
 
-use crate::{
-    plan::NODES,
-    workload::Failure,
-    world::{Cluster, host},
-};
+use crate::{Failure, network::host, plan::NODES, world::Cluster};
 
 /// The world of one run.
 pub(crate) struct Stage<'a, 'b> {

@@ -18,10 +18,11 @@ use tidegate_proto::{
 };
 
 use crate::{
+    Failure,
     history::{Final, History, Op, What, WriteId},
+    network::{client, elapsed},
     office::SharedOffice,
     pure::clocks::at_most,
-    world::{client, elapsed},
 };
 
 /// Registers.
@@ -75,9 +76,6 @@ pub struct Knows {
     /// Which nodes there are.
     pub office: SharedOffice,
 }
-
-/// Whatever ends a client before its time.
-pub type Failure = Box<dyn std::error::Error>;
 
 fn register_name(register: u32) -> String {
     format!("register-{register}")

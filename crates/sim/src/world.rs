@@ -10,46 +10,38 @@ use std::{
     fs, io,
     path::{Path, PathBuf},
     sync::Arc,
-    time::{Duration, SystemTime},
+    time::Duration,
 };
 
-use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rand::{Rng, RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use tidegate_client::{Client, ClientError, Credentials, Retries};
-use tidegate_node::{
-    Node, StartError,
-    config::{
-        Federation, Founding, Gossip, Limits, Listen, NodeConfig, Peer, Raft, Store, Telemetry, Tls,
-    },
-    platform::{BoxFuture, Platform},
-};
-use tidegate_store::StoreError;
-use tonic::transport::Endpoint;
-use turmoil::{Sim, net::TcpStream};
 
+use tidegate_cluster::config::{
+    Federation, Founding, Gossip, Limits, Listen, NodeConfig, Peer, Raft, Store, Telemetry, Tls,
+};
+use tidegate_net::platform::Platform;
+use tidegate_node::{Node, NodeFailure, StartError};
+use tidegate_store::StoreError;
+
+use turmoil::Sim;
+
+pub(crate) use self::mistakes::Impostor;
 use self::{
     disk::{Alert, Alerts, Copied, Disk},
     mistakes::Mistake,
     platform::{SimPlatform, Skew},
 };
 use crate::{
+    network::{KEY_ID, SECRET, address, host},
     office::{ACCOUNT, GROUPS, SharedOffice},
     plan::{NODES, VOTERS},
 };
 
-/// The wall clock at the start of every run: 2026-01-01T00:00:00Z.
-pub(crate) const EPOCH: Duration = Duration::from_secs(1_767_225_600);
 /// When a node that has ended is started again.
 const RESTART: Duration = Duration::from_secs(1);
 /// Where all clients are.
 pub const CLIENTS_HOST: &str = "clients";
-/// Port of clients and port of peers.
-pub(crate) const PORTS: (u16, u16) = (7401, 7402);
-/// The operator's key.
-pub(crate) const KEY_ID: &str = "AKIAAAAAAAABSIMULATE";
-const SECRET: &str = "simulated/secret/simulated/secret/simula";
 /// Each byte of the cluster key, in hex.
 pub(crate) const CLUSTER_KEY: &str = "5a";
 /// The public half of the recovery key: RFC 8410, section 10.1.
@@ -60,21 +52,6 @@ const LATENCY: [(&str, &str, u64); 3] = [
     ("us-east-1", "ap-southeast-2", 80),
     ("eu-central-1", "ap-southeast-2", 120),
 ];
-
-/// Time since the start of the run.
-pub fn elapsed() -> Duration {
-    turmoil::sim_elapsed().unwrap_or_default()
-}
-
-/// The name of a node's host.
-pub fn host(node: u64) -> String {
-    format!("n{node}")
-}
-
-/// Where peers and where clients dial a node.
-pub fn address(node: u64) -> (String, String) {
-    (format!("{}:{}", host(node), PORTS.1), format!("{}:{}", host(node), PORTS.0))
-}
 
 /// A deliberate fault of the system itself, to know that the checks would see it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -138,7 +115,7 @@ fn config(folder: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> No
         tls: Tls { ca: nothing(), certificate: nothing(), key: nothing() },
         cluster_key: folder.join("cluster.key"),
         sealing_key: None,
-        console: tidegate_node::config::console::Console::default(),
+        console: tidegate_cluster::config::console::Console::default(),
         recovery_key: Some(folder.join("recovery.pem")),
         peers: peers.iter().filter(|(n, _)| *n != node).map(known).collect(),
         founding,
@@ -150,7 +127,7 @@ fn config(folder: &Path, node: u64, region: &str, peers: &[(u64, String)]) -> No
         telemetry: Telemetry::default(),
         federation: Federation::default(),
         links: Vec::new(),
-        audit: tidegate_node::config::audit::Audit::default(),
+        audit: tidegate_cluster::config::audit::Audit::default(),
         relearn: false,
         distrust: None,
     }
@@ -212,15 +189,24 @@ pub struct Cluster {
     pub events: Events,
 }
 
-/// What a host does: it runs a node until that ends, and says so.
-async fn live(config: NodeConfig, platform: SimPlatform, node: u64, alerts: Alerts) {
+/// Runs a node until it ends, and reports that. A failed task is a bug rather than an injected
+/// fault, so it is returned as an error, which fails the seed.
+async fn live(
+    config: NodeConfig,
+    platform: SimPlatform,
+    node: u64,
+    alerts: Alerts,
+) -> turmoil::Result {
     let platform: Arc<dyn Platform> = Arc::new(platform);
     loop {
         match Node::start(config.clone(), Arc::clone(&platform)).await {
             Ok(running) => {
                 tokio::select! {
                     biased;
-                    why = running.failed() => tracing::info!(%why, "a node ended"),
+                    failure = running.failed() => match failure {
+                        NodeFailure::Store(why) => tracing::info!(%why, "a node ended"),
+                        NodeFailure::Task(why) => return Err(format!("n{node}: {why}").into()),
+                    },
                     () = running.evicted() => tracing::info!("a node begins anew"),
                 }
                 break;
@@ -236,7 +222,7 @@ async fn live(config: NodeConfig, platform: SimPlatform, node: u64, alerts: Aler
     }
     alerts.lock().push((node, Alert::Ended));
     // Nobody but the world can end a process.
-    std::future::pending::<()>().await;
+    std::future::pending().await
 }
 
 impl Cluster {
@@ -314,7 +300,7 @@ impl Cluster {
             async move {
                 match mistake {
                     Some(mistake) => mistake.make(config, platform, alerts).await,
-                    None => live(config, platform, node, alerts).await,
+                    None => live(config, platform, node, alerts).await?,
                 }
                 Ok(())
             }
@@ -348,29 +334,4 @@ impl Cluster {
 fn distance(a: &str, b: &str) -> Duration {
     let found = LATENCY.iter().find(|(x, y, _)| (*x, *y) == (a, b) || (*x, *y) == (b, a));
     Duration::from_millis(found.map_or(1, |(.., ms)| *ms))
-}
-
-/// A client of one node, with the operator's credentials. It tries each call once, and no longer than `patience`.
-pub fn client(node: u64, patience: Duration) -> Result<Client, ClientError> {
-    let connector = tower::service_fn(move |_: http::Uri| {
-        Box::pin(async move { TcpStream::connect((host(node), PORTS.0)).await.map(TokioIo::new) })
-            as BoxFuture<io::Result<TokioIo<TcpStream>>>
-    });
-    let address = format!("http://{}:{}", host(node), PORTS.0);
-    let endpoint = Endpoint::from_shared(address.clone())
-        .map_err(|source| ClientError::Connect { address: address.clone(), source })?
-        .connect_timeout(Duration::from_secs(1))
-        .http2_keep_alive_interval(Duration::from_secs(1))
-        .keep_alive_timeout(Duration::from_secs(1));
-    let channel = endpoint.connect_with_connector_lazy(connector);
-    let credentials = Credentials {
-        access_key_id: KEY_ID.to_owned(),
-        secret_access_key: SECRET.to_owned(),
-        session_token: None,
-    };
-    let retries = Retries { tries_max: 1, try_max: patience, ..Retries::default() };
-    Ok(Client::over(vec![(address, channel)], credentials)?
-        .with_retries(retries)
-        .with_clock(|| SystemTime::UNIX_EPOCH + EPOCH + elapsed())
-        .with_jitter(|| 0.5))
 }

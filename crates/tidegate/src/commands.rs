@@ -26,13 +26,11 @@ mod settings;
 mod sim;
 mod verbs;
 
-use std::{error::Error, ffi::OsString, io::Write, path::PathBuf, process::ExitCode};
+use std::{ffi::OsString, io::Write, path::PathBuf, process::ExitCode};
 
+use crate::Failure;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
-use tidegate_node::telemetry::trace::Telemetry;
-
-/// Any error on its way to the person at the terminal.
-pub(crate) type Failure = Box<dyn Error + Send + Sync>;
+use tidegate_net::telemetry::trace::Telemetry;
 
 /// What every client command takes.
 #[derive(Debug, clap::Args)]
@@ -180,7 +178,7 @@ fn telemetry(globals: &Globals, json: bool, endpoint: &str) -> Telemetry {
     let said = |name: &str| std::env::var(name).ok().filter(|value| !value.is_empty());
     let endpoint = said("OTEL_EXPORTER_OTLP_ENDPOINT").unwrap_or_else(|| endpoint.to_owned());
     let service = said("OTEL_SERVICE_NAME").unwrap_or_else(|| "tidegate".to_owned());
-    tidegate_node::telemetry::trace::install(&globals.log, json, &endpoint, &service)
+    tidegate_net::telemetry::trace::install(&globals.log, json, &endpoint, &service)
 }
 
 async fn dispatch(matches: &clap::ArgMatches, globals: &Globals) -> Result<ExitCode, Failure> {

@@ -6,7 +6,7 @@ use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header::Header
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tidegate_node::places::Places;
+use tidegate_net::connection_limiter::ConnectionLimiter;
 use tokio::net::{TcpListener, TcpStream};
 
 /// Connections at once. Past it the oldest gives way that has asked nothing.
@@ -122,7 +122,7 @@ where
     H: Fn(Asked) -> F + Clone + Send + Sync + 'static,
     F: Future<Output = Answer> + Send,
 {
-    let places = Places::new(CONNECTIONS_MAX);
+    let places = ConnectionLimiter::new(CONNECTIONS_MAX);
     let mut connections = tokio::task::JoinSet::new();
     loop {
         while connections.try_join_next().is_some() {}

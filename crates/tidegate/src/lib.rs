@@ -12,6 +12,9 @@ mod profile;
 
 use std::process::ExitCode;
 
+/// Any error that is reported to the user.
+pub(crate) type Failure = Box<dyn std::error::Error + Send + Sync>;
+
 /// Runs the command that the process was started with.
 pub async fn run() -> ExitCode {
     // Connections and the store share the process's descriptors, and the usual soft limit of 1,024 is for programs that call select(2).

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tidegate_client::Credentials;
 
-use crate::commands::Failure;
+use crate::Failure;
 
 /// Credentials are refreshed when so many seconds are left, as the AWS CLI does.
 const MARGIN_SECONDS: u64 = 300;

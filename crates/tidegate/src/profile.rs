@@ -2,12 +2,72 @@
 
 use std::{
     fs, io,
+    net::SocketAddr,
     path::{Path, PathBuf},
 };
 
+use serde::{Deserialize, Serialize};
 use tidegate_client::{Client, ClientError, Credentials};
 
-use crate::dev::layout::{Endpoint, Profile};
+/// The profile that clients read.
+#[derive(Clone, Default, Deserialize, Serialize)]
+pub(crate) struct Profile {
+    /// Access key id of the operator's root user.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) access_key_id: String,
+    /// Its secret.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) secret_access_key: String,
+    /// The tokens of `tidegate login`, in place of a key.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) login: Option<PathBuf>,
+    /// The session token, with temporary credentials.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) session_token: Option<String>,
+    /// Path of the authority's certificate.
+    pub(crate) ca: PathBuf,
+    /// Path of the private half of the recovery key, where an operator has it at hand.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) recovery_key: Option<PathBuf>,
+    /// Nodes to call.
+    pub(crate) endpoints: Vec<Endpoint>,
+    /// Where a development cluster takes orders about itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) admin: Option<Admin>,
+    /// In a development cluster, a node outside the home region: with a propagation model, changes
+    /// are late there. It is one of `endpoints`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) delayed: Option<Endpoint>,
+}
+
+/// The admin endpoint of a development cluster.
+#[derive(Clone, Deserialize, Serialize)]
+pub(crate) struct Admin {
+    /// Its address, `127.0.0.1:port`: plain HTTP.
+    pub(crate) address: String,
+    /// The address that it listens on, where that is another one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) listen: Option<SocketAddr>,
+    /// What a caller proves himself with, as `authorization: Bearer …`.
+    pub(crate) token: String,
+}
+
+/// One node that serves clients.
+#[derive(Clone, Debug, Deserialize, Serialize)]
+pub(crate) struct Endpoint {
+    /// Its region.
+    pub(crate) region: String,
+    /// Its name, `n1`.
+    pub(crate) node: String,
+    /// Its client address, `https://host:port`.
+    pub(crate) address: String,
+    /// Its address for clients of AWS, `https://host:port`; empty: it has none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) aws: String,
+    /// The URL of its console; empty: it serves none.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub(crate) console: String,
+}
 
 /// Why the profile gave no client.
 #[derive(Debug, thiserror::Error)]
@@ -26,7 +86,7 @@ pub(crate) enum ProfileError {
     NoSuchNode { wanted: String, known: String },
     /// It has no credentials that work.
     #[error("the profile has no credentials; `tidegate login` gets new ones")]
-    Login(#[source] crate::commands::Failure),
+    Login(#[source] crate::Failure),
     /// The connection.
     #[error(transparent)]
     Client(#[from] ClientError),

@@ -8,12 +8,12 @@ use tidegate_proto::cluster::v1::{self as pb, Link};
 
 use super::cluster::method;
 use crate::{
-    changes::Outcome,
     command::Command,
     form::{Field, Form},
     frame::{Page, Sheet},
     html::Html,
     node::{At, Member, Refusal},
+    outcome::Outcome,
     pulse::region_of,
     section::{Row, Section},
     visit::Visit,

@@ -7,12 +7,12 @@ use tidegate_model::{AccountState, EntityKind};
 use tidegate_policy::{UnixMillis, aws_managed};
 
 use crate::{
-    changes::{FIRST_POLICIES, policy_arn},
     command::Command,
     form::{Field, Form, Input},
     frame::Page,
     html::Html,
     kind::Kind,
+    managed_policies::{FIRST_POLICIES, policy_arn},
     node::{Refusal, Snapshot},
     section::Link,
     visit::Visit,
@@ -217,7 +217,7 @@ fn cells(
 }
 
 pub(crate) async fn page(visit: &Visit<'_>, kind: Kind) -> Result<Page, Refusal> {
-    let snapshot = visit.node.snapshot(kind.list_operation(), Some(kind.word())).await?;
+    let snapshot = visit.node.snapshot(kind.list_operation(), Some(kind.collection())).await?;
     let has_report = kind == Kind::User
         && ["iam:GenerateCredentialReport", "iam:GetCredentialReport"]
             .iter()

@@ -4,12 +4,12 @@ use tidegate_policy::PrincipalKind;
 use tidegate_proto::iam::v1 as pb;
 
 use crate::{
-    changes::Outcome,
     command::Command,
     form::Form,
     html::Html,
     kind::Kind,
     node::Refusal,
+    outcome::Outcome,
     request::link,
     section::{Link, Row, Section},
     visit::Visit,

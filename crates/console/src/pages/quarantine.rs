@@ -8,12 +8,12 @@ use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target:
 
 use super::entity::Entity;
 use crate::{
-    changes::Outcome,
     command::Command,
     form::{Field, Form},
     frame::Sheet,
     html::Html,
     node::{At, Member, Refusal},
+    outcome::Outcome,
     section::{Row, Section},
     visit::Visit,
     words::{self, short},

@@ -20,7 +20,7 @@ async fn entities(visit: &Visit<'_>, kind: Kind) -> Result<Vec<String>, Refusal>
     if !visit.may(&format!("iam:{operation}"), &visit.arn(&format!("{}/*", kind.word()))) {
         return Ok(Vec::new());
     }
-    let snapshot = visit.node.snapshot(operation, Some(kind.word())).await?;
+    let snapshot = visit.node.snapshot(operation, Some(kind.collection())).await?;
     let found = list::find(&snapshot.account, kind, short(visit.query("q")));
     Ok(found.iter().take(SUGGESTIONS_MAX).map(|listed| listed.reference(visit, kind)).collect())
 }

@@ -15,7 +15,8 @@ use rand10::SeedableRng;
 use tidegate_sim::{
     counts::Counts,
     history::{Op, What},
-    run::{Outcome, Settings, planned, run as run_seed},
+    outcome::Outcome,
+    run::{Settings, planned, run as run_seed},
     scenario::Scenario,
     shrink::shrink,
     timeline::Timeline,
@@ -38,7 +39,7 @@ struct SimTime;
 
 impl FormatTime for SimTime {
     fn format_time(&self, writer: &mut Writer<'_>) -> std::fmt::Result {
-        write!(writer, "{:?}", tidegate_sim::world::elapsed())
+        write!(writer, "{:?}", tidegate_sim::network::elapsed())
     }
 }
 

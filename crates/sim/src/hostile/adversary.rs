@@ -8,13 +8,17 @@ use std::{
 };
 
 use bytes::Bytes;
-use futures::{StreamExt as _, future::join_all, stream};
+use futures::{
+    StreamExt as _,
+    future::{LocalBoxFuture, join_all},
+    stream,
+};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 use tidegate_authn::NodeKey;
-use tidegate_node::platform::BoxFuture;
+use tidegate_net::platform::BoxFuture;
 use tidegate_proto::peer::v1::{
     GossipRequest, Hello, Lane, RememberRequest, gossip_request::Frame,
     peer_service_client::PeerServiceClient,
@@ -26,9 +30,10 @@ use turmoil::net::TcpStream;
 
 use super::{Before, answers};
 use crate::{
+    Failure,
     counts::Counts,
-    workload::Failure,
-    world::{EPOCH, PORTS, elapsed, host},
+    network::{EPOCH, PORTS, elapsed, host},
+    world::Impostor,
 };
 
 /// It rests this long between two messages to one node.
@@ -104,6 +109,12 @@ fn door(node: u64) -> Door {
     PeerServiceClient::new(endpoint.connect_with_connector_lazy(connector))
 }
 
+impl Impostor for Adversary {
+    fn run(&self) -> LocalBoxFuture<'static, ()> {
+        Box::pin(self.clone().impersonate())
+    }
+}
+
 impl Adversary {
     /// Reads the signing key and the clock from the taken node's store.
     pub(super) fn new(before: &Before, store: &NodeStore, seed: u64) -> Result<Self, Failure> {
@@ -157,7 +168,7 @@ impl Adversary {
     }
 
     /// Attacks every other node, for ever.
-    pub(crate) async fn run(self) {
+    async fn impersonate(self) {
         let honest = self.0.lock().before.honest();
         let gossip = honest.iter().map(async |node| {
             loop {

@@ -26,7 +26,7 @@ use super::{
     adversary::{Adversary, Mind, now},
     gossip::OPERATOR,
 };
-use crate::{workload::Failure, world::PORTS};
+use crate::{Failure, network::PORTS};
 
 type Answer<T> = Result<Response<T>, Status>;
 type Answers<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;

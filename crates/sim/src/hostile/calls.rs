@@ -27,9 +27,10 @@ use super::{
     gossip::OPERATOR,
 };
 use crate::{
+    Failure,
+    network::{KEY_ID, client},
     office::GROUPS,
-    workload::Failure,
-    world::{CLUSTER_KEY, KEY_ID, client},
+    world::CLUSTER_KEY,
 };
 
 const WHO: &str = "/tidegate.sts.v1.StsService/GetCallerIdentity";

@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use prost::Message as _;
 use rand::{Rng, seq::IndexedRandom};
+use tidegate_cluster::attestation::proof::sign_frame;
 use tidegate_model::{
     Key,
     record::{ApplyVersion, User},
@@ -10,7 +11,6 @@ use tidegate_model::{
         LastUsed, QUARANTINE_MILLIS_MAX, Quarantine, RegionKey, Target, VoidSessions, target_kind,
     },
 };
-use tidegate_node::sign_frame;
 use tidegate_replica::{
     Clock, Continuation, Dot, Frame, GroupId, Message, NodeId, Origin, Record, Stamp,
 };
@@ -19,7 +19,7 @@ use super::{
     FORGED, HOSTAGE, INNOCENT, THIEF,
     adversary::{Mind, now},
 };
-use crate::{office::ACCOUNT, world::KEY_ID};
+use crate::{network::KEY_ID, office::ACCOUNT};
 
 /// The operator's account.
 pub(super) const OPERATOR: u64 = 1;

@@ -11,9 +11,10 @@ use tidegate_replica::{GroupId, INCARNATIONS_MAX, NodeId};
 
 use super::{Before, FORGED, HOSTAGE, PATIENCE, THIEF, WRITTEN_BYTES, soon};
 use crate::{
+    Failure,
     loss::{Written, users},
-    workload::Failure,
-    world::{Cluster, client},
+    network::client,
+    world::Cluster,
 };
 
 fn ensure(holds: bool, breach: impl Into<Failure>) -> Result<(), Failure> {

@@ -11,9 +11,9 @@ use tidegate_proto::{
 
 use super::{FORGED, PATIENCE, adversary::Mind};
 use crate::{
+    Failure,
+    network::{EPOCH, client},
     office::ACCOUNT,
-    workload::Failure,
-    world::{EPOCH, client},
 };
 
 impl Mind {

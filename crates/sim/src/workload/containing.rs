@@ -14,7 +14,7 @@ use tidegate_proto::{
 };
 
 use super::{AGAIN, PATIENCE, Session, why};
-use crate::world::elapsed;
+use crate::network::elapsed;
 
 /// Users that are quarantined now and then.
 const TARGETS: u32 = 2;

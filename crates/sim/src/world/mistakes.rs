@@ -2,18 +2,25 @@
 
 use std::{sync::Arc, time::Duration};
 
+use futures::future::LocalBoxFuture;
 use parking_lot::Mutex;
 use rand::{RngCore, SeedableRng};
 use rand_chacha::ChaCha8Rng;
-use tidegate_node::{Node, config::NodeConfig};
+use tidegate_cluster::config::NodeConfig;
+use tidegate_node::Node;
 use tidegate_store::{Committer, Engine, NodeStore, StoreError};
 use turmoil::Sim;
 
-use super::{Alert, Alerts, Cluster, Copied, Disk, SimPlatform, Skew, host};
-use crate::{hostile::Adversary, office::Change, plan::Fault};
+use super::{Alert, Alerts, Cluster, Copied, Disk, SimPlatform, Skew};
+use crate::{network::host, office::Change, plan::Fault};
 
 /// In this time a copy has heard that its original runs.
 const REFUSED_WITHIN: Duration = Duration::from_secs(6);
+
+/// A program that runs on a compromised node's host instead of the node.
+pub(crate) trait Impostor: std::fmt::Debug + Send + Sync {
+    fn run(&self) -> LocalBoxFuture<'static, ()>;
+}
 
 /// A start that the node must refuse, or that is not the node's.
 #[derive(Clone, Debug)]
@@ -23,7 +30,7 @@ pub(super) enum Mistake {
     /// The cluster key is another one.
     Key,
     /// An adversary runs in its place.
-    Taken(Adversary),
+    Taken(Arc<dyn Impostor>),
 }
 
 impl Mistake {
@@ -80,7 +87,7 @@ impl Cluster {
     }
 
     /// Gives a node's host, and with it its certificate, to an adversary.
-    pub(crate) fn take_over(&mut self, sim: &mut Sim<'_>, node: u64, adversary: Adversary) {
+    pub(crate) fn take_over(&mut self, sim: &mut Sim<'_>, node: u64, adversary: Arc<dyn Impostor>) {
         self.restart_with(sim, node, Some(Mistake::Taken(adversary)));
     }
 

@@ -5,13 +5,14 @@ use std::{fmt, io, net::IpAddr, sync::Arc, time::Duration};
 use parking_lot::Mutex;
 use rand::RngCore;
 use rand_chacha::ChaCha8Rng;
-use tidegate_node::platform::{Accepting, BoxFuture, BoxedIo, Listener, Platform};
+use tidegate_net::platform::{Accepting, BoxFuture, BoxedIo, Listener, Platform};
 use tidegate_policy::UnixMillis;
 use tidegate_replica::NodeId;
 use tidegate_store::Engine;
 use turmoil::net::{TcpListener, TcpStream};
 
-use super::{EPOCH, disk::Disk, elapsed};
+use super::disk::Disk;
+use crate::network::{EPOCH, elapsed};
 
 /// Wall clocks are within this: NTP keeps them much closer.
 const AHEAD_MAX: Duration = Duration::from_secs(4);

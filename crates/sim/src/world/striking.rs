@@ -5,8 +5,9 @@ use std::time::Duration;
 use rand::Rng;
 use turmoil::Sim;
 
-use super::{Alert, CLIENTS_HOST, Cluster, Machine, RESTART, host};
+use super::{Alert, CLIENTS_HOST, Cluster, Machine, RESTART};
 use crate::{
+    network::host,
     office::Change,
     plan::{Fault, HOME, NODES, Who},
 };

@@ -7,9 +7,8 @@ use tidegate_client::{Client, Retries};
 use tidegate_history::log::{Asked, State, WriteId};
 
 use crate::{
-    commands::Failure,
-    dev::layout::Profile,
-    profile::{self, endpoints},
+    Failure,
+    profile::{self, Profile, endpoints},
 };
 
 /// How long one try of a call may take.

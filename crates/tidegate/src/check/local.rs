@@ -11,9 +11,9 @@ use std::{
 use tempfile::TempDir;
 
 use crate::{
-    commands::Failure,
-    dev::layout::{Layout, Place, Profile, REGIONS},
-    profile,
+    Failure,
+    dev::layout::{Layout, Place, REGIONS},
+    profile::{self, Profile},
 };
 
 /// How long nodes may take until they serve.

@@ -7,7 +7,7 @@ use rustix::process::{Pid, Signal, kill_process};
 use tidegate_proto::cluster::v1::{ClearLinksRequest, Link, SetLinkRequest};
 
 use super::{local::Local, workload::Shared};
-use crate::commands::Failure;
+use crate::Failure;
 
 /// How often a node is asked to shape a link.
 const SET_TRIES: u32 = 40;

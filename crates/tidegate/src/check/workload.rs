@@ -26,7 +26,7 @@ use super::{
     operations::{self, How, Kind, Register, Wanted},
     recorder::Recorder,
 };
-use crate::commands::Failure;
+use crate::Failure;
 
 /// Users whose grants everybody writes.
 const GRANTS: usize = 4;

@@ -14,10 +14,8 @@ use std::{
 
 use tidegate_authn::ClusterKey;
 use tidegate_client::Client;
-use tidegate_node::{
-    backup::{self, Backup},
-    config::NodeConfig,
-};
+use tidegate_cluster::config::NodeConfig;
+use tidegate_controllers::backup::{self, Backup};
 use tidegate_proto::cluster::v1::{
     CreateBackupRequest, DescribeClusterRequest, cluster_service_client::ClusterServiceClient,
 };

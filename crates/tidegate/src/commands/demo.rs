@@ -7,7 +7,7 @@ use std::{
 
 use comfy_table::{Table, presets::UTF8_BORDERS_ONLY};
 use tidegate_client::{Client, Credentials, reason};
-use tidegate_node::link::{Delay, Link};
+use tidegate_net::fault_injection::{Delay, Link};
 use tidegate_proto::{
     common::v1::Consistency,
     decision::v1::{
@@ -396,11 +396,11 @@ impl Story {
 
 /// Region names of the layout are constants, but the parser's word counts.
 trait ParseRegion {
-    fn parse_region(&self) -> Result<tidegate_node::link::Region, Failure>;
+    fn parse_region(&self) -> Result<tidegate_net::fault_injection::Region, Failure>;
 }
 
 impl ParseRegion for str {
-    fn parse_region(&self) -> Result<tidegate_node::link::Region, Failure> {
-        Ok(tidegate_node::link::Region::new(self)?)
+    fn parse_region(&self) -> Result<tidegate_net::fault_injection::Region, Failure> {
+        Ok(tidegate_net::fault_injection::Region::new(self)?)
     }
 }

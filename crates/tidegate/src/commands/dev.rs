@@ -8,7 +8,7 @@ mod orders;
 use std::{net::IpAddr, path::PathBuf, process::ExitCode, sync::Arc};
 
 use rustix::fs::Mode;
-use tidegate_node::gate::Model;
+use tidegate_cluster::propagation_delay::Model;
 use tokio::sync::{Mutex, watch};
 
 pub(super) use self::environment::quoted;
@@ -121,6 +121,7 @@ async fn serve(args: &Args, place: &Place) -> Result<(), Failure> {
     let profile = crate::profile::read(&path)?;
     let text = next::text(&profile, &path, args.propagation)
         + &next::console(&profile, &cluster.layout().root_password()?);
+    let failed = cluster.failed();
     let cluster = Arc::new(Mutex::new(cluster));
     let (stop, mut stopped) = watch::channel(false);
     let admin = profile.admin.clone().ok_or("the profile has no `admin` section")?;
@@ -131,8 +132,10 @@ async fn serve(args: &Args, place: &Place) -> Result<(), Failure> {
     if args.print_ready {
         println!("ready");
     }
+    let mut result = Ok(());
     tokio::select! {
         biased;
+        error = failed => result = Err(error.into()),
         told = told_to_stop() => told?,
         Ok(_) = stopped.wait_for(|stop| *stop) => {}
         served = &mut orders => served?,
@@ -143,5 +146,5 @@ async fn serve(args: &Args, place: &Place) -> Result<(), Failure> {
         () = cluster.stop() => {}
         served = orders => served?,
     }
-    Ok(())
+    result
 }

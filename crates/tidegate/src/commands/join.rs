@@ -3,10 +3,8 @@
 use std::{fs, net::SocketAddr, time::Duration};
 
 use tidegate_client::{CallError, Client, Credentials};
-use tidegate_node::{
-    config::{NodeConfig, Peer},
-    join::JoinToken,
-};
+use tidegate_cluster::config::{NodeConfig, Peer};
+use tidegate_cluster::join_token::JoinToken;
 use tidegate_proto::cluster::v1::{DescribeClusterRequest, Node, RegisterNodeRequest};
 
 use super::Failure;

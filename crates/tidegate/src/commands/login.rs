@@ -17,10 +17,9 @@ use url::{Url, form_urlencoded};
 
 use super::{Failure, Globals, output, recover::read_key, report::Usage};
 use crate::{
-    dev::layout::{Endpoint, Profile},
     http::{self, Answer, Asked},
     login::{Console, Login, now, random, text},
-    profile,
+    profile::{self, Endpoint, Profile},
 };
 
 /// The command waits this long for the browser, as the AWS CLI does.

@@ -7,7 +7,10 @@ use std::{
 };
 
 use rustix::fs::Mode;
-use tidegate_node::{Node, check_data_directory, config::NodeConfig, platform::TokioPlatform};
+use tidegate_cluster::config::NodeConfig;
+use tidegate_net::platform::TokioPlatform;
+use tidegate_node::{Node, NodeFailure};
+use tidegate_store::check_data_directory;
 
 use super::{Failure, Globals, join::join, output::print, report::Usage, settings, telemetry};
 
@@ -108,8 +111,9 @@ pub(crate) async fn run(args: Args, globals: &Globals) -> Result<ExitCode, Failu
     }
     match failed {
         None => Ok(ExitCode::SUCCESS),
-        // Whoever keeps it running starts it again, and it reads what is really there.
-        Some(why) => Err(format!("the node ends, for its store can't be relied on: {why}").into()),
+        // The service manager restarts the node, which then reloads its durable state.
+        Some(why @ NodeFailure::Store(_)) => Err(format!("the node ends, for {why}").into()),
+        Some(NodeFailure::Task(failure)) => Err(format!("node stopped: {failure}").into()),
     }
 }
 

@@ -14,12 +14,11 @@ use tokio::{
     sync::{Mutex, watch},
 };
 
-use super::{
-    DevCluster, DevError,
-    faults::FaultError,
-    layout::{Admin, Profile},
+use super::{DevCluster, DevError, faults::FaultError};
+use crate::{
+    http::{self, Answer, Asked},
+    profile::{Admin, Profile},
 };
-use crate::http::{self, Answer, Asked};
 
 /// The parts that all orders share.
 pub(crate) struct Served {

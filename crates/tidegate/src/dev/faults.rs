@@ -15,8 +15,7 @@ use tidegate_proto::cluster::v1::{
     ThawPropagationRequest,
 };
 
-use super::layout::{Endpoint, Profile};
-use crate::profile::{self, ProfileError};
+use crate::profile::{self, Endpoint, Profile, ProfileError};
 
 /// A fault that was not made, or not everywhere.
 #[derive(Debug, thiserror::Error)]

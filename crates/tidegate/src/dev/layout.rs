@@ -8,8 +8,8 @@ use std::{
 
 use rand::Rng;
 use rcgen::KeyPair;
-use serde::{Deserialize, Serialize};
-use tidegate_node::config::{
+
+use tidegate_cluster::config::{
     Federation, Founding, Gossip, Limits, Listen, NodeConfig, Peer, Raft, Store, Telemetry, Tls,
     console::Console,
 };
@@ -18,6 +18,7 @@ use super::{
     pki::{Authority, PkiError, write_private},
     ports::free_ports,
 };
+use crate::profile::{Admin, Endpoint, Profile};
 
 /// The regions of a development cluster and the nodes in each: the first holds the directory and all account groups.
 pub(crate) const REGIONS: [(&str, &[u64]); 3] =
@@ -54,11 +55,11 @@ pub(crate) enum LayoutError {
         /// Which.
         path: String,
         /// Why.
-        source: tidegate_node::config::ConfigError,
+        source: tidegate_cluster::config::ConfigError,
     },
     /// A node's data directory has another format.
     #[error(transparent)]
-    Format(#[from] tidegate_node::StoreError),
+    Format(#[from] tidegate_store::StoreError),
     /// Addresses that differ from those of the cluster that is there.
     #[error(
         "`{path}` holds a cluster whose first node listens on {there}, not on {asked}: leave the \
@@ -120,66 +121,6 @@ impl Place {
     }
 }
 
-/// The profile that clients read.
-#[derive(Clone, Default, Deserialize, Serialize)]
-pub(crate) struct Profile {
-    /// Access key id of the operator's root user.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) access_key_id: String,
-    /// Its secret.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) secret_access_key: String,
-    /// The tokens of `tidegate login`, in place of a key.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) login: Option<PathBuf>,
-    /// The session token, with temporary credentials.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) session_token: Option<String>,
-    /// Path of the authority's certificate.
-    pub(crate) ca: PathBuf,
-    /// Path of the private half of the recovery key, where an operator has it at hand.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) recovery_key: Option<PathBuf>,
-    /// Nodes to call.
-    pub(crate) endpoints: Vec<Endpoint>,
-    /// Where a development cluster takes orders about itself.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) admin: Option<Admin>,
-    /// In a development cluster, a node outside the home region: with a propagation model, changes
-    /// are late there. It is one of `endpoints`.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) delayed: Option<Endpoint>,
-}
-
-/// The admin endpoint of a development cluster.
-#[derive(Clone, Deserialize, Serialize)]
-pub(crate) struct Admin {
-    /// Its address, `127.0.0.1:port`: plain HTTP.
-    pub(crate) address: String,
-    /// The address that it listens on, where that is another one.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub(crate) listen: Option<SocketAddr>,
-    /// What a caller proves himself with, as `authorization: Bearer …`.
-    pub(crate) token: String,
-}
-
-/// One node that serves clients.
-#[derive(Clone, Debug, Deserialize, Serialize)]
-pub(crate) struct Endpoint {
-    /// Its region.
-    pub(crate) region: String,
-    /// Its name, `n1`.
-    pub(crate) node: String,
-    /// Its client address, `https://host:port`.
-    pub(crate) address: String,
-    /// Its address for clients of AWS, `https://host:port`; empty: it has none.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) aws: String,
-    /// The URL of its console; empty: it serves none.
-    #[serde(default, skip_serializing_if = "String::is_empty")]
-    pub(crate) console: String,
-}
-
 /// A development cluster's folder.
 #[derive(Debug)]
 pub(crate) struct Layout {
@@ -236,7 +177,7 @@ impl Layout {
     /// Rejects a cluster that an incompatible build created here. Writes nothing.
     pub(crate) fn check_format(&self) -> Result<(), LayoutError> {
         for node in Self::nodes() {
-            tidegate_node::check_data_directory(&self.folder.join(format!("n{node}/store")))?;
+            tidegate_store::check_data_directory(&self.folder.join(format!("n{node}/store")))?;
         }
         if self.exists() {
             self.config(1)?;
@@ -465,7 +406,7 @@ fn node_config(
         telemetry: Telemetry::default(),
         federation: Federation::default(),
         links: Vec::new(),
-        audit: tidegate_node::config::audit::Audit::default(),
+        audit: tidegate_cluster::config::audit::Audit::default(),
         console: Console { url: format!("http://localhost:{}", ports[4]), ..Console::default() },
         relearn: false,
         distrust: None,

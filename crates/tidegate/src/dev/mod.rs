@@ -2,7 +2,10 @@
 
 use std::{path::Path, sync::Arc, time::Duration};
 
-use tidegate_node::{Node, StartError, gate::Model, platform::TokioPlatform};
+use tidegate_cluster::propagation_delay::Model;
+use tidegate_net::platform::TokioPlatform;
+use tidegate_node::{Node, NodeFailure, StartError};
+use tokio::{sync::watch, task::JoinSet};
 
 pub(crate) mod admin;
 pub(crate) mod faults;
@@ -31,6 +34,14 @@ pub(crate) enum DevError {
         node: u64,
         /// Why.
         source: StartError,
+    },
+    /// A running node failed.
+    #[error("node {node} failed")]
+    Failed {
+        /// The node's ID.
+        node: u64,
+        /// The cause.
+        source: NodeFailure,
     },
     /// It started but does not serve.
     #[error("the cluster did not serve within {READY_MAX:?}; see the log on standard error")]
@@ -63,6 +74,9 @@ pub(crate) struct DevCluster {
     keeping: Keeping,
     /// How propagation is modelled, kept through resets.
     propagation: (Model, u64),
+    /// One task per node, which reports the node's failure to `failure`.
+    monitors: JoinSet<()>,
+    failure: watch::Sender<Option<(u64, NodeFailure)>>,
 }
 
 impl DevCluster {
@@ -78,8 +92,14 @@ impl DevCluster {
         } else {
             layout.create(place)?;
         }
-        let mut cluster =
-            Self { nodes: Vec::new(), layout, keeping, propagation: (Model::default(), 1) };
+        let mut cluster = Self {
+            nodes: Vec::new(),
+            layout,
+            keeping,
+            propagation: (Model::default(), 1),
+            monitors: JoinSet::new(),
+            failure: watch::Sender::default(),
+        };
         cluster.begin().await?;
         Ok(cluster)
     }
@@ -98,6 +118,10 @@ impl DevCluster {
             let node = Node::start(config, Arc::new(platform))
                 .await
                 .map_err(|source| DevError::Start { node: number, source })?;
+            let (failed, failure) = (node.failed(), self.failure.clone());
+            self.monitors.spawn(async move {
+                failure.send_replace(Some((number, failed.await)));
+            });
             self.nodes.push(node);
         }
         self.nodes.sort_by_key(Node::id);
@@ -109,21 +133,21 @@ impl DevCluster {
         };
         tokio::time::timeout(READY_MAX, ready).await.map_err(|_| DevError::NotReady)?;
         if let Some(first) = self.nodes.first()
-            && let Err(error) = first.plant_root_password(&self.layout.root_password()?).await
+            && let Err(error) = first.seed_root_password(&self.layout.root_password()?).await
         {
             tracing::warn!(%error, "the root user has no password: set one with `tidegate sign-in root-password`");
         }
-        self.plant().await?;
+        self.seed().await?;
         let (model, seed) = self.propagation;
         self.set_propagation(model, seed);
         Ok(())
     }
 
-    async fn plant(&self) -> Result<(), DevError> {
+    async fn seed(&self) -> Result<(), DevError> {
         let Keeping::Memory(Some(seed)) = &self.keeping else { return Ok(()) };
         let Some(first) = self.nodes.first() else { return Ok(()) };
         let accounts = seed.accounts(&mut rand::random);
-        let token = first.plant(&accounts).await.map_err(refused)?;
+        let token = first.seed(&accounts).await.map_err(refused)?;
         for node in &self.nodes {
             let covered = node.covers(&token, READY_MAX).await.map_err(refused)?;
             covered.ok_or(DevError::NotReady)?;
@@ -135,7 +159,7 @@ impl DevCluster {
     pub(crate) fn set_propagation(&mut self, model: Model, seed: u64) {
         self.propagation = (model, seed);
         for node in &self.nodes {
-            node.gate().set(model, seed);
+            node.propagation_delay().set(model, seed);
         }
     }
 
@@ -161,6 +185,17 @@ impl DevCluster {
         Ok(cluster.map(|(id, _)| id).unwrap_or_default())
     }
 
+    /// Waits until any node fails, including one that is started by a later reset.
+    pub(crate) fn failed(&self) -> impl Future<Output = DevError> + use<> {
+        let mut failure = self.failure.subscribe();
+        async move {
+            match failure.wait_for(Option::is_some).await.ok().and_then(|seen| seen.clone()) {
+                Some((node, source)) => DevError::Failed { node, source },
+                None => core::future::pending().await,
+            }
+        }
+    }
+
     /// Its files.
     pub(crate) fn layout(&self) -> &Layout {
         &self.layout
@@ -173,7 +208,8 @@ impl DevCluster {
 
     /// Stops all nodes, each after what it has accepted is durable.
     pub(crate) async fn stop(&mut self) {
-        let mut stopping = tokio::task::JoinSet::new();
+        self.monitors.shutdown().await;
+        let mut stopping = JoinSet::new();
         for node in self.nodes.drain(..) {
             stopping.spawn(node.shutdown());
         }

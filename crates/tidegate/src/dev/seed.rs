@@ -13,7 +13,7 @@ use tidegate_model::{
     command::{CreateAccessKey, InitAccount, caller_kind},
     record::AccountPlacement,
 };
-use tidegate_node::{Planted, PlantedKey};
+use tidegate_node::{SeedAccount, SeedKey};
 use tidegate_policy::AccountId;
 use tidegate_replica::GroupId;
 use toml::Spanned;
@@ -221,16 +221,16 @@ impl Seed {
     }
 
     /// The accounts as a node takes them, with fresh unique ids.
-    pub(crate) fn accounts(&self, draw: Draw<'_>) -> Vec<Planted> {
+    pub(crate) fn accounts(&self, draw: Draw<'_>) -> Vec<SeedAccount> {
         let mut all = Vec::new();
         for account in &self.0.account {
             let Some(number) = account.number() else { continue };
-            let keys = account.keys().map(|(user, key)| PlantedKey {
+            let keys = account.keys().map(|(user, key)| SeedKey {
                 user: user.to_owned(),
                 id: key.id.get_ref().clone(),
                 secret: key.secret.clone(),
             });
-            all.push(Planted {
+            all.push(SeedAccount {
                 account: account.placement(number.as_u64()),
                 keys: keys.collect(),
                 commands: account.steps(draw).into_iter().map(|s| s.command).collect(),

@@ -21,14 +21,14 @@ use tidegate_client::Retries;
 use tidegate_proto::audit::v1::{Digest, ListDigestsRequest, ListDigestsResponse};
 
 use crate::{
+    Failure,
     commands::{
-        Failure, Globals,
+        Globals,
         backup::place::Place,
         output::{for_programs, plain, print},
         report::{Usage, code},
     },
-    dev::layout::Profile,
-    profile,
+    profile::{self, Profile},
 };
 
 /// A node has this long for one page.

@@ -7,7 +7,7 @@ use std::{
     process::{Command, Stdio},
 };
 
-use crate::commands::Failure;
+use crate::Failure;
 
 /// Lines of the log that are shown when the cluster does not come up.
 const LINES_SHOWN: usize = 12;

@@ -2,13 +2,13 @@
 
 use std::{path::Path, process::ExitCode, time::Duration};
 
-use tidegate_node::gate::Model;
+use tidegate_cluster::propagation_delay::Model;
 use tidegate_proto::cluster::v1::DescribeNodeRequest;
 
 use crate::{
-    commands::{Failure, Globals, output},
-    dev::layout::{Endpoint, Profile},
-    profile,
+    Failure,
+    commands::{Globals, output},
+    profile::{self, Endpoint, Profile},
 };
 
 /// How long a node may take to say which propagation model it has.

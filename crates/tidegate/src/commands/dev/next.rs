@@ -6,10 +6,13 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use tidegate_node::gate::Model;
+use tidegate_cluster::propagation_delay::Model;
 
 use super::environment::quoted;
-use crate::dev::layout::{OPERATOR_ACCOUNT, OPERATOR_EMAIL, Profile};
+use crate::{
+    dev::layout::{OPERATOR_ACCOUNT, OPERATOR_EMAIL},
+    profile::Profile,
+};
 
 /// The warnings that come before anything else.
 pub(super) fn warning(listen: Option<IpAddr>) -> String {

@@ -10,9 +10,9 @@ use tokio::{
 };
 
 use crate::{
-    commands::{Failure, Globals, output},
-    dev::layout::Admin,
-    profile,
+    Failure,
+    commands::{Globals, output},
+    profile::{self, Admin},
 };
 
 /// How long a cluster may take to do what it is told.

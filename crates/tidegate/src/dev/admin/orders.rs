@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, de::DeserializeOwned};
 use serde_json::{Value, json};
-use tidegate_node::gate::Model;
+use tidegate_cluster::propagation_delay::Model;
 use tidegate_proto::cluster::v1::{Clock, DescribeNodeResponse, Link, SetClockRequest};
 
 use super::Served;

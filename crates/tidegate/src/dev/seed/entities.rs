@@ -66,24 +66,23 @@ fn policies(
     place: &Place<'_>,
     steps: &mut Vec<Step>,
 ) {
-    let kind = kind as u32;
     steps.extend(attached.iter().map(|policy| Step {
         at: policy.span().start,
-        command: Command::Attach(Attach {
+        command: Command::Attach(Attach::new(
             kind,
-            name: name.get_ref().clone(),
-            arn: place.arn(policy.get_ref()),
-            attached: true,
-        }),
+            name.get_ref().clone(),
+            place.arn(policy.get_ref()),
+            true,
+        )),
     }));
     steps.extend(inline.iter().map(|(policy, document)| Step {
         at: name.span().start,
-        command: Command::PutInline(PutInline {
+        command: Command::PutInline(PutInline::new(
             kind,
-            name: name.get_ref().clone(),
-            policy: policy.clone(),
-            document: document.json(),
-        }),
+            name.get_ref().clone(),
+            policy.clone(),
+            document.json(),
+        )),
     }));
 }
 
@@ -249,10 +248,8 @@ impl InstanceProfile {
             ..Resource::default()
         };
         let role = (!self.role.is_empty()).then(|| Change::Add(self.role.clone()));
-        let change = |change| ChangeResource {
-            kind: ResourceKind::InstanceProfile as u32,
-            name: self.name.get_ref().clone(),
-            change: Some(change),
+        let change = |change| {
+            ChangeResource::new(ResourceKind::InstanceProfile, self.name.get_ref().clone(), change)
         };
         steps.extend(core::iter::once(Change::Create(made)).chain(role).map(|c| Step {
             at: self.name.span().start,

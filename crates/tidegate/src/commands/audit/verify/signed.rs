@@ -16,7 +16,7 @@ use tidegate_authn::payload_hash;
 use tidegate_proto::audit::v1::Digest;
 
 use super::{Args, Report, end_of, minute_of, named_minute};
-use crate::commands::{Failure, report::Usage};
+use crate::{Failure, commands::report::Usage};
 
 /// Nodes write digests this often unless their settings say otherwise.
 const USUAL_PERIOD: Duration = Duration::from_hours(1);

@@ -1,0 +1,60 @@
+//! Addresses, time and clients on the simulated network.
+
+use std::{
+    io,
+    time::{Duration, SystemTime},
+};
+
+use hyper_util::rt::TokioIo;
+use tidegate_client::{Client, ClientError, Credentials, Retries};
+use tidegate_net::platform::BoxFuture;
+use tonic::transport::Endpoint;
+use turmoil::net::TcpStream;
+
+/// The wall clock at the start of every run: 2026-01-01T00:00:00Z.
+pub(crate) const EPOCH: Duration = Duration::from_secs(1_767_225_600);
+/// Port of clients and port of peers.
+pub(crate) const PORTS: (u16, u16) = (7401, 7402);
+/// The operator's key.
+pub(crate) const KEY_ID: &str = "AKIAAAAAAAABSIMULATE";
+pub(crate) const SECRET: &str = "simulated/secret/simulated/secret/simula";
+
+/// Time since the start of the run.
+pub fn elapsed() -> Duration {
+    turmoil::sim_elapsed().unwrap_or_default()
+}
+
+/// The name of a node's host.
+pub fn host(node: u64) -> String {
+    format!("n{node}")
+}
+
+/// Where peers and where clients dial a node.
+pub fn address(node: u64) -> (String, String) {
+    (format!("{}:{}", host(node), PORTS.1), format!("{}:{}", host(node), PORTS.0))
+}
+
+/// A client of one node, with the operator's credentials. It tries each call once, and no longer than `patience`.
+pub fn client(node: u64, patience: Duration) -> Result<Client, ClientError> {
+    let connector = tower::service_fn(move |_: http::Uri| {
+        Box::pin(async move { TcpStream::connect((host(node), PORTS.0)).await.map(TokioIo::new) })
+            as BoxFuture<io::Result<TokioIo<TcpStream>>>
+    });
+    let address = format!("http://{}:{}", host(node), PORTS.0);
+    let endpoint = Endpoint::from_shared(address.clone())
+        .map_err(|source| ClientError::Connect { address: address.clone(), source })?
+        .connect_timeout(Duration::from_secs(1))
+        .http2_keep_alive_interval(Duration::from_secs(1))
+        .keep_alive_timeout(Duration::from_secs(1));
+    let channel = endpoint.connect_with_connector_lazy(connector);
+    let credentials = Credentials {
+        access_key_id: KEY_ID.to_owned(),
+        secret_access_key: SECRET.to_owned(),
+        session_token: None,
+    };
+    let retries = Retries { tries_max: 1, try_max: patience, ..Retries::default() };
+    Ok(Client::over(vec![(address, channel)], credentials)?
+        .with_retries(retries)
+        .with_clock(|| SystemTime::UNIX_EPOCH + EPOCH + elapsed())
+        .with_jitter(|| 0.5))
+}
