@@ -1,4 +1,7 @@
-//! The conventions that no compiler knows, each a function from the tree to what breaks it.
+//! Repository conventions that the compiler does not check. Each check returns its violations.
+
+mod cycles;
+mod imports;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -15,6 +18,10 @@ const IMPURE: [&str; 6] = ["tokio", "tonic", "sled", "openraft", "hyper-util", "
 
 /// The code that `cargo xtask generate` writes. No convention holds for it.
 const GENERATED: &str = "crates/proto/src/generated";
+
+/// The crates that make up a running node.
+const SERVER_CRATES: [&str; 7] =
+    ["net", "cluster", "audit-log", "controllers", "api", "frontend", "node"];
 
 /// A file of the tree, its path relative to the root.
 struct Source {
@@ -87,6 +94,23 @@ fn left_over(sources: &[Source]) -> Vec<String> {
                     source.path.display(),
                     number + 1
                 ));
+            }
+        }
+    }
+    broken
+}
+
+/// Rejects task-local state: per-request state is passed explicitly.
+fn task_locals(sources: &[Source]) -> Vec<String> {
+    // Matching the name alone also catches a renaming import.
+    const MACRO: &str = concat!("task", "_local");
+    let mut broken = Vec::new();
+    for source in rust(sources) {
+        for (number, line) in (1..).zip(source.text.lines()) {
+            let mut words = line.split(|c: char| !c.is_alphanumeric() && c != '_');
+            if !line.trim_start().starts_with("//") && words.any(|word| word == MACRO) {
+                let path = source.path.display();
+                broken.push(format!("{path}:{number}: pass state explicitly, not by `{MACRO}!`"));
             }
         }
     }
@@ -252,7 +276,7 @@ fn documented(sources: &[Source]) -> Vec<String> {
         sources.iter().find(|s| s.path == Path::new(path)).map_or("", |s| s.text.as_str())
     };
     let operations = text("docs/operations.md");
-    let metrics = text("crates/node/src/telemetry/metrics.rs").split("r.register(").skip(1);
+    let metrics = text("crates/net/src/telemetry/metrics.rs").split("r.register(").skip(1);
     let metrics =
         metrics.filter_map(|m| m.split('"').nth(1)).map(|m| ("metric", format!("tidegate_{m}")));
     let field = |line: &str| {
@@ -260,7 +284,7 @@ fn documented(sources: &[Source]) -> Vec<String> {
         (!name.contains(' ')).then(|| name.to_owned())
     };
     // What a file can't say is a matter of the command line.
-    let file = text("crates/node/src/config.rs").replace("#[serde(skip)]\n    pub ", "");
+    let file = text("crates/cluster/src/config.rs").replace("#[serde(skip)]\n    pub ", "");
     let settings = file.lines().filter_map(field).map(|s| ("setting", s));
     let missing =
         metrics.chain(settings).filter(|(_, name)| !operations.contains(&format!("`{name}`")));
@@ -269,7 +293,8 @@ fn documented(sources: &[Source]) -> Vec<String> {
         .collect()
 }
 
-/// What callers and nodes can fill at a node stands in `docs/limits.md`, by its file and name.
+/// Requires every `*_MAX` count in [`SERVER_CRATES`] to be listed in `docs/limits.md`, with its
+/// name and its file. `crates/net/src/tls.rs` is written as `net/tls.rs` there.
 fn limited(sources: &[Source]) -> Vec<String> {
     let page = sources.iter().find(|s| s.path == Path::new("docs/limits.md"));
     let page = page.map_or("", |page| page.text.as_str());
@@ -284,8 +309,9 @@ fn limited(sources: &[Source]) -> Vec<String> {
             .any(|row| row.contains(&format!("`{file}`")) && row.contains(&format!("`{name}`")))
     };
     let of_node = rust(sources).filter_map(|source| {
-        let file = source.path.strip_prefix("crates/node/src").ok()?.display().to_string();
-        (!file.contains("tests") && file != "aws/accounting.rs").then_some((file, source))
+        let (name, file) = source.path.to_str()?.strip_prefix("crates/")?.split_once("/src/")?;
+        let is_test = file.contains("tests") || file == "registry/coverage.rs";
+        (SERVER_CRATES.contains(&name) && !is_test).then(|| (format!("{name}/{file}"), source))
     });
     let all = of_node
         .flat_map(|(file, s)| s.text.lines().filter_map(constant).map(move |n| (file.clone(), n)));
@@ -376,6 +402,8 @@ fn broken(root: &Path) -> io::Result<Vec<String>> {
     all.extend(links(root, &sources));
     all.extend(indexed(&sources));
     all.extend(crate_graph(root, &architecture));
+    all.extend(cycles::check(&sources, cycles::EXCEPTIONS));
+    all.extend(task_locals(&sources));
     all.extend(documented(&sources));
     all.extend(limited(&sources));
     all.extend(believed(&sources));

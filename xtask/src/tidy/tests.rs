@@ -29,6 +29,26 @@ fn what_is_left_over_is_seen() {
 }
 
 #[test]
+fn task_locals_are_reported() {
+    let name = concat!("task", "_local");
+    let text = format!("// No {name}! here.\ntokio::{name}! {{}}\nuse tokio::{name} as hidden;");
+    let found = task_locals(&[source("a.rs", &text)]);
+    assert_eq!(found.len(), 2, "{found:?}");
+    assert!(found[0].starts_with("a.rs:2:") && found[1].starts_with("a.rs:3:"), "{found:?}");
+}
+
+#[test]
+fn undocumented_limits_of_server_crates_are_reported() {
+    let code = "const LISTED_MAX: usize = 1;\nconst NEW_MAX: usize = 1;";
+    let tree = [
+        source("docs/limits.md", "| `net/a.rs` `LISTED_MAX` |"),
+        source("crates/net/src/a.rs", code),
+        source("crates/policy/src/a.rs", code),
+    ];
+    assert_eq!(limited(&tree), ["docs/limits.md: `NEW_MAX` of `net/a.rs` is missing"]);
+}
+
+#[test]
 fn a_file_that_no_module_names_is_seen() {
     let tree = [
         source("crates/a/src/lib.rs", "mod kept;\npub mod folder;"),
@@ -66,11 +86,11 @@ fn a_metric_and_a_setting_without_a_word_are_seen() {
     let tree = [
         source("docs/operations.md", "`tidegate_known` and `node`"),
         source(
-            "crates/node/src/telemetry/metrics.rs",
+            "crates/net/src/telemetry/metrics.rs",
             "r.register(\"known\", \"\"); r.register(\n\"new\", \"\");",
         ),
         source(
-            "crates/node/src/config.rs",
+            "crates/cluster/src/config.rs",
             "    pub node: u64,\n    pub fresh: u64,\n    pub fn check(&self: x) {}",
         ),
     ];
