@@ -6,6 +6,7 @@ pub mod caller_kind;
 /// Whether a clock runs, as [`SetClock::run`] numbers it.
 pub mod clock_run;
 mod lifecycle;
+mod objects;
 mod reply;
 mod wire;
 
@@ -15,6 +16,7 @@ use prost::{Message, Oneof};
 pub use crate::membership::RegisterNode;
 pub use crate::version::{AnnounceNode, RaiseVersion};
 pub use lifecycle::{Batch, CloseAccount, EraseAccount, ForgetAccount, ReserveAccessKey};
+pub use objects::{Attach, ChangeResource, ChangeTags, Delete, ObjectKind, PutBoundary, PutInline};
 pub use reply::{OutcomeResult, Reply};
 
 use crate::{federation, membership, mfa, record, recovery, region, resource, secrets, sign_in};
@@ -50,15 +52,6 @@ commands! {
         new_path: String = (string, tag = "3");
         /// The etag that was read, or empty.
         etag: String = (string, tag = "4");
-    }
-    /// Names one entity to be deleted.
-    Delete {
-        /// 1 user, 2 group, 3 role, 4 managed policy (by ARN).
-        kind: u32 = (uint32, tag = "1");
-        /// Its name, or ARN.
-        name: String = (string, tag = "2");
-        /// The etag that was read, or empty.
-        etag: String = (string, tag = "3");
     }
     /// Creates a group.
     CreateGroup {
@@ -116,15 +109,6 @@ commands! {
         /// As [`CreateRole::principals`].
         principals: Vec<record::TrustedPrincipal> = (message, repeated, tag = "190");
     }
-    /// Sets or removes a permissions boundary.
-    PutBoundary {
-        /// 1 user, 3 role.
-        kind: u32 = (uint32, tag = "1");
-        /// Name.
-        name: String = (string, tag = "2");
-        /// ARN of the policy; empty: none any more.
-        arn: String = (string, tag = "3");
-    }
     /// Creates a managed policy with its first version.
     CreatePolicy {
         /// Name.
@@ -157,28 +141,6 @@ commands! {
         version: u32 = (uint32, tag = "2");
         /// Delete it; else it becomes the default.
         delete: bool = (bool, tag = "3");
-    }
-    /// Attaches a managed policy, or detaches it.
-    Attach {
-        /// 1 user, 2 group, 3 role.
-        kind: u32 = (uint32, tag = "1");
-        /// Name.
-        name: String = (string, tag = "2");
-        /// The policy.
-        arn: String = (string, tag = "3");
-        /// Attach, or detach.
-        attached: bool = (bool, tag = "4");
-    }
-    /// Writes or deletes an inline policy.
-    PutInline {
-        /// 1 user, 2 group, 3 role.
-        kind: u32 = (uint32, tag = "1");
-        /// Name of the entity.
-        name: String = (string, tag = "2");
-        /// Name of the policy.
-        policy: String = (string, tag = "3");
-        /// The document; empty: delete it.
-        document: String = (string, tag = "4");
     }
     /// Creates an access key.
     CreateAccessKey {
@@ -487,12 +449,12 @@ pub enum Command {
     /// See [`LiftQuarantine`].
     #[prost(message, tag = "61")]
     LiftQuarantine(LiftQuarantine),
-    /// See [`resource::ChangeResource`].
+    /// See [`ChangeResource`].
     #[prost(message, tag = "70")]
-    ChangeResource(resource::ChangeResource),
-    /// See [`resource::ChangeTags`].
+    ChangeResource(ChangeResource),
+    /// See [`ChangeTags`].
     #[prost(message, tag = "71")]
-    ChangeTags(resource::ChangeTags),
+    ChangeTags(ChangeTags),
     /// See [`resource::UpdateGroup`].
     #[prost(message, tag = "72")]
     UpdateGroup(resource::UpdateGroup),

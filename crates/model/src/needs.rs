@@ -11,7 +11,7 @@ use tidegate_policy::{Action, Context, Decision, Organization, PrincipalKind, Re
 
 use crate::{AccountState, Command, Rejection, Resolved, record::Tag};
 
-pub use subject::Subject;
+pub use subject::{Collection, Subject};
 
 /// The condition keys by which a call says in which organization the caller's account is.
 const ORGANIZATION: [&str; 2] = ["aws:PrincipalOrgID", "aws:PrincipalOrgPaths"];

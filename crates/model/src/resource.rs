@@ -10,6 +10,7 @@ use prost::{Message, Oneof};
 
 use crate::{AccountState, Quota, mfa::MfaDevice, record::Tag, sign_in};
 
+pub use crate::command::{ChangeResource, ChangeTags};
 pub use held::{
     AccessReport, AccountProperties, CredentialReport, ReportKind, RoleDeletion, ServerCertificate,
     ServiceCredential, SigningCertificate, SshPublicKey, TokenPreferences, held_name, holder,
@@ -311,26 +312,6 @@ messages! {
         host: String = (string, tag = "2");
         /// All of its settings, sealed for its id. The path of a webhook is a secret, too.
         sealed: Vec<u8> = (bytes = "vec", tag = "3");
-    }
-    /// Changes one resource.
-    ChangeResource {
-        /// Its kind.
-        kind: u32 = (uint32, tag = "1");
-        /// Its name.
-        name: String = (string, tag = "2");
-        /// What to do.
-        change: Option<Change> = (oneof = "Change", tags = "16, 17, 18, 19, 20");
-    }
-    /// Puts tags on something, or takes them off.
-    ChangeTags {
-        /// 1 user, 3 role, 4 managed policy (by ARN); 100 and more: a resource, its kind and 100.
-        kind: u32 = (uint32, tag = "1");
-        /// Its name, or ARN.
-        name: String = (string, tag = "2");
-        /// Tags to put on; empty: take off.
-        put: Vec<Tag> = (message, repeated, tag = "3");
-        /// Keys of the tags to take off.
-        remove: Vec<String> = (string, repeated, tag = "4");
     }
     /// Renames or moves a group.
     UpdateGroup {

@@ -1,14 +1,14 @@
-//! What a read names, and the entity that it finds: one table, for both front doors.
+//! The resource of a read operation, and the permission that reading it requires.
 
-use tidegate_model::{self as model, AccountState, Need, ResourceKind};
+use tidegate_model::{self as model, AccountState, Collection, Need, ResourceKind};
 
-/// What a read names.
+/// A reference to the resource that an operation reads.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Subject<'a> {
-    /// A user; an empty name: the caller itself, where it is the root user.
+pub enum ResourceRef<'a> {
+    /// A user. An empty name means the root user, and only the root user may pass it.
     User(&'a str),
-    /// The user who was found to hold something; empty: the root user, of whom others may read that he
-    /// does.
+    /// The owner of a credential that was looked up by id. An empty name means the root user;
+    /// unlike with `User`, other callers may be allowed to read it.
     Holder(&'a str),
     /// A group.
     Group(&'a str),
@@ -16,17 +16,17 @@ pub(crate) enum Subject<'a> {
     Role(&'a str),
     /// An instance profile, identity provider or the like.
     Resource(ResourceKind, &'a str),
-    /// Something by its ARN.
+    /// An object identified by its ARN.
     Arn(&'a str),
-    /// All things of a kind: `user`, `group`, `role`, `policy` and the like.
-    All(&'static str),
+    /// All objects of one type.
+    All(Collection),
     /// The account as a whole.
     Account,
 }
 
-impl Subject<'_> {
-    /// The entity that policies are asked about.
-    fn found(self, account: &AccountState) -> model::Subject {
+impl ResourceRef<'_> {
+    /// Resolves the reference to the resource that policies are evaluated against.
+    fn resolve(self, account: &AccountState) -> model::Subject {
         match self {
             Self::Holder("") => model::Subject::recorded(&account.root_arn()),
             Self::User(name) | Self::Holder(name) => model::Subject::user(account, name),
@@ -39,10 +39,10 @@ impl Subject<'_> {
         }
     }
 
-    /// The permission that a read of it needs.
-    pub(super) fn need(self, account: &AccountState, action: &str) -> Need {
-        let need = Need::new(action, self.found(account));
-        // Of all reads, AWS tells this one alone the entity's boundary.
+    /// Returns the permission required to perform `action` on this resource.
+    pub(super) fn permission(self, account: &AccountState, action: &str) -> Need {
+        let need = Need::new(action, self.resolve(account));
+        // `GetRole` is the only read for which AWS sets `iam:PermissionsBoundary`.
         if action == "iam:GetRole" { need.with_own_boundary() } else { need }
     }
 }

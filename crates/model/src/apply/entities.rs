@@ -1,7 +1,7 @@
 //! Users, groups, roles and who is in which group.
 
 use crate::{
-    EntityKind, GROUPS_PER_USER_MAX, Key, Quota, Reply,
+    EntityKind, GROUPS_PER_USER_MAX, Key, ObjectKind, Quota, Reply,
     apply::{
         Answer, Step, check_etag,
         policies::check_attachable,
@@ -102,11 +102,14 @@ impl Step<'_> {
     }
 
     pub(crate) fn delete(&mut self, c: &Delete) -> Answer {
-        match EntityKind::from_number(c.kind) {
-            Some(EntityKind::User) => self.delete_user(c),
-            Some(EntityKind::Group) => self.delete_group(c),
-            Some(EntityKind::Role) => self.delete_role(c),
-            None => self.delete_policy(c),
+        match c.kind() {
+            Some(ObjectKind::Entity(EntityKind::User)) => self.delete_user(c),
+            Some(ObjectKind::Entity(EntityKind::Group)) => self.delete_group(c),
+            Some(ObjectKind::Entity(EntityKind::Role)) => self.delete_role(c),
+            Some(ObjectKind::Policy) => self.delete_policy(c),
+            Some(ObjectKind::Resource(_)) | None => {
+                Err(Rejection::invalid("The kind of entity is not known."))
+            }
         }
     }
 
@@ -253,7 +256,7 @@ impl Step<'_> {
     pub(crate) fn put_boundary(&mut self, c: &PutBoundary) -> Answer {
         self.check_boundary(&c.arn)?;
         let lower = c.name.to_ascii_lowercase();
-        match EntityKind::from_number(c.kind) {
+        match c.kind() {
             Some(EntityKind::User) => {
                 let user =
                     self.account.user(&lower).ok_or_else(|| Rejection::no_such("user", &c.name))?;

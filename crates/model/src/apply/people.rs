@@ -57,7 +57,7 @@ pub(super) fn check_fresh(
         // With a key or a password of her own choice, a thief would need no fresh sign-in.
         Command::CreateAccessKey(c) => is_own(&c.user),
         Command::UpdateAccessKey(c) => c.active && !c.delete && is_own(&c.user),
-        Command::ChangeResource(c) => match ResourceKind::from_number(c.kind) {
+        Command::ChangeResource(c) => match c.kind() {
             Some(ResourceKind::LoginProfile) => is_own(&c.name),
             Some(kind) if kind.is_held() => {
                 !matches!(c.change, Some(Change::Delete(_))) && is_own(holder(&c.name).0)
@@ -126,7 +126,7 @@ impl Step<'_> {
             Command::ChangePassword(c) => &c.user,
             Command::ChangeSignIn(c) => &c.user,
             Command::EnableMfaDevice(c) => &c.user,
-            Command::ChangeResource(c) if c.kind == ResourceKind::LoginProfile as u32 => &c.name,
+            Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => &c.name,
             _ => return,
         };
         let session = session_in(&self.makers)
@@ -314,7 +314,7 @@ impl Step<'_> {
             Command::ChangePassword(c) => self.password_changed(&c.user, |step, person| {
                 step.forget_other_devices(person, access_key);
             }),
-            Command::ChangeResource(c) if c.kind == ResourceKind::LoginProfile as u32 => {
+            Command::ChangeResource(c) if c.kind() == Some(ResourceKind::LoginProfile) => {
                 match &c.change {
                     Some(Change::Update(Resource { body: Some(body), .. }))
                         if !body.has_new_secret() => {}
@@ -328,7 +328,7 @@ impl Step<'_> {
                         .password_changed(&c.name, |_, person| person.lockout = Lockout::default()),
                 }
             }
-            Command::Delete(c) if EntityKind::from_number(c.kind) == Some(EntityKind::User) => {
+            Command::Delete(c) if c.kind() == Some(EntityKind::User.into()) => {
                 if let Some(entity) = account.person(&c.name).and(account.entity_of(&c.name)) {
                     self.delete_named(ResourceKind::Person, entity);
                 }
@@ -382,7 +382,7 @@ impl Step<'_> {
     /// Ends sign-in with an identity provider that is deleted, so that a new one of its name inherits nothing.
     fn provider_deleted(&mut self, c: &ChangeResource) {
         let account = self.account;
-        let Some(kind) = ResourceKind::from_number(c.kind) else { return };
+        let Some(kind) = c.kind() else { return };
         let arn = kind.arn(account, "", &c.name);
         for (resource, _) in
             account.sign_in_providers().filter(|(_, p)| p.arn.eq_ignore_ascii_case(&arn))

@@ -176,9 +176,12 @@ impl Step<'_> {
     }
 
     /// The entity that a policy hangs on, in lower case.
-    fn target(&self, kind: u32, name: &str) -> Result<(EntityKind, String), Rejection> {
-        let kind = EntityKind::from_number(kind)
-            .ok_or_else(|| Rejection::invalid("The kind of entity is not known."))?;
+    fn target(
+        &self,
+        kind: Option<EntityKind>,
+        name: &str,
+    ) -> Result<(EntityKind, String), Rejection> {
+        let kind = kind.ok_or_else(|| Rejection::invalid("The kind of entity is not known."))?;
         let there = match kind {
             EntityKind::User => self.account.user(name).is_some(),
             EntityKind::Group => self.account.group(name).is_some(),
@@ -195,7 +198,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn attach(&mut self, c: &Attach) -> Answer {
-        let (kind, lower) = self.target(c.kind, &c.name)?;
+        let (kind, lower) = self.target(c.kind(), &c.name)?;
         let attached = self.account.attached(kind, &lower).any(|a| **a == *c.arn);
         let key = Key::Attachment(self.number, kind, lower.clone(), c.arn.clone());
         match (c.attached, attached) {
@@ -222,7 +225,7 @@ impl Step<'_> {
     }
 
     pub(crate) fn put_inline(&mut self, c: &PutInline) -> Answer {
-        let (kind, lower) = self.target(c.kind, &c.name)?;
+        let (kind, lower) = self.target(c.kind(), &c.name)?;
         let policy = validate::inline_name(&c.policy)?;
         let key = Key::Inline(self.number, kind, lower.clone(), policy.clone());
         let others =

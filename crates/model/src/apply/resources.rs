@@ -157,7 +157,7 @@ fn check_instance(account: &AccountState, new: &Resource) -> Result<(), Rejectio
 
 impl Step<'_> {
     pub(crate) fn change_resource(&mut self, c: &ChangeResource) -> Answer {
-        let kind = ResourceKind::from_number(c.kind).ok_or_else(mismatch)?;
+        let kind = c.kind().ok_or_else(mismatch)?;
         let change = c.change.as_ref().ok_or_else(mismatch)?;
         if let Change::Create(new) = change {
             return self.create_resource(kind, &c.name, new);

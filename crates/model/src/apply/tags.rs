@@ -1,11 +1,11 @@
 //! Tags on what is there already, and the renaming of groups.
 
 use crate::{
-    EntityKind, Key, Reply,
+    EntityKind, Key, ObjectKind, Reply,
     apply::{Answer, Step},
     record::{Edge, Group, Role, Tag, User},
     rejection::{Rejection, RejectionKind},
-    resource::{ChangeTags, Resource, ResourceKind, UpdateGroup},
+    resource::{ChangeTags, Resource, UpdateGroup},
     validate,
 };
 
@@ -27,34 +27,33 @@ fn changed(old: &[Tag], c: &ChangeTags) -> Result<Vec<Tag>, Rejection> {
 impl Step<'_> {
     pub(crate) fn change_tags(&mut self, c: &ChangeTags) -> Answer {
         let lower = c.name.to_ascii_lowercase();
-        match c.kind {
-            1 => {
+        let not_found = || {
+            let message = format!("The resource {} cannot be found.", c.name);
+            Rejection::new(RejectionKind::NoSuchEntity, message)
+        };
+        match c.kind().ok_or_else(not_found)? {
+            ObjectKind::Entity(EntityKind::Group) => return Err(not_found()),
+            ObjectKind::Entity(EntityKind::User) => {
                 let user =
                     self.account.user(&lower).ok_or_else(|| Rejection::no_such("user", &c.name))?;
                 let tags = changed(&user.value.tags, c)?;
                 self.changes
                     .put(Key::User(self.number, lower), &User { tags, ..user.value.clone() });
             }
-            3 => {
+            ObjectKind::Entity(EntityKind::Role) => {
                 let role =
                     self.account.role(&lower).ok_or_else(|| Rejection::no_such("role", &c.name))?;
                 let tags = changed(&role.value.tags, c)?;
                 self.changes
                     .put(Key::Role(self.number, lower), &Role { tags, ..role.value.clone() });
             }
-            4 => {
+            ObjectKind::Policy => {
                 let mut meta = self.policy(&c.name)?.meta.clone();
                 meta.tags = changed(&meta.tags, c)?;
                 self.changes.put(Key::Policy(self.number, meta.name.to_ascii_lowercase()), &meta);
             }
-            other => {
-                let kind = other.checked_sub(100).and_then(ResourceKind::from_number);
-                let found =
-                    kind.and_then(|kind| Some((kind, self.account.resource(kind, &lower)?)));
-                let (kind, old) = found.ok_or_else(|| {
-                    let message = format!("The resource {} cannot be found.", c.name);
-                    Rejection::new(RejectionKind::NoSuchEntity, message)
-                })?;
+            ObjectKind::Resource(kind) => {
+                let old = self.account.resource(kind, &lower).ok_or_else(not_found)?;
                 let tags = changed(&old.value.tags, c)?;
                 self.changes.put(
                     Key::Resource(self.number, kind, lower),

@@ -112,12 +112,12 @@ pub(super) fn create_user(name: &str) -> Command {
     })
 }
 
-fn delete(kind: u32, name: &str) -> Command {
-    Command::Delete(Delete { kind, name: name.into(), ..Delete::default() })
+fn delete(kind: impl Into<ObjectKind>, name: &str) -> Command {
+    Command::Delete(Delete::new(kind, name.into()))
 }
 
 fn attach(name: &str, arn: &str, attached: bool) -> Command {
-    Command::Attach(Attach { kind: 1, name: name.into(), arn: arn.into(), attached })
+    Command::Attach(Attach::new(EntityKind::User, name.into(), arn.into(), attached))
 }
 
 const READ_ONLY: &str = "arn:aws:iam::aws:policy/AmazonS3ReadOnlyAccess";
@@ -151,16 +151,16 @@ fn what_something_hangs_on_is_not_deleted() {
     let mut world = World::new();
     world.root(create_user("ada")).unwrap();
     world.root(attach("ada", READ_ONLY, true)).unwrap();
-    assert_eq!(kind(world.root(delete(1, "ada"))), RejectionKind::DeleteConflict);
+    assert_eq!(kind(world.root(delete(EntityKind::User, "ada"))), RejectionKind::DeleteConflict);
     world.root(attach("ada", READ_ONLY, false)).unwrap();
     let key = CreateAccessKey { user: named("ada"), id: named("AKIA1"), sealed_secret: vec![1] };
     world.root(Command::CreateAccessKey(key)).unwrap();
-    assert_eq!(kind(world.root(delete(1, "ada"))), RejectionKind::DeleteConflict);
+    assert_eq!(kind(world.root(delete(EntityKind::User, "ada"))), RejectionKind::DeleteConflict);
     assert_eq!(
         kind(world.root(attach("ada", "arn:aws:iam::aws:policy/Nothing", true))),
         RejectionKind::NoSuchEntity
     );
-    assert_eq!(kind(world.root(delete(1, "bob"))), RejectionKind::NoSuchEntity);
+    assert_eq!(kind(world.root(delete(EntityKind::User, "bob"))), RejectionKind::NoSuchEntity);
     world.check_fold();
 }
 
@@ -215,8 +215,7 @@ fn a_user_may_what_its_policies_say_and_a_deleted_key_nothing() {
         refused.message,
         "User: arn:aws:iam::123456789012:user/ada is not authorized to perform: iam:CreateUser on resource: arn:aws:iam::123456789012:user/bob because no identity-based policy allows the iam:CreateUser action"
     );
-    let put =
-        PutInline { kind: 1, name: named("ada"), policy: named("all"), document: named(POLICY) };
+    let put = PutInline::new(EntityKind::User, named("ada"), named("all"), named(POLICY));
     world.root(Command::PutInline(put)).unwrap();
     world.apply_as(ada.clone(), "", create_user("bob")).unwrap();
     let off = crate::command::UpdateAccessKey {
@@ -295,7 +294,8 @@ fn any_command() -> impl Strategy<Value = Command> {
         named("x"),
     ]);
     let document = prop::sample::select(vec![named(POLICY), named("{}"), String::new()]);
-    (0..10u8, name.clone(), name, arn, document, 1..5u32, any::<bool>()).prop_map(
+    let kind = prop::sample::select(vec![EntityKind::User, EntityKind::Group, EntityKind::Role]);
+    (0..11u8, name.clone(), name, arn, document, kind, any::<bool>()).prop_map(
         |(n, name, other, arn, document, k, yes)| match n {
             0 => Command::CreateUser(CreateUser {
                 id: format!("AIDA{name}"),
@@ -315,14 +315,11 @@ fn any_command() -> impl Strategy<Value = Command> {
                 document,
                 set_default: yes,
             }),
-            5 => Command::Attach(Attach { kind: k, name, arn, attached: yes }),
+            5 => Command::Attach(Attach::new(k, name, arn, yes)),
             6 => Command::Membership(Membership { group: name, user: other, member: yes }),
-            7 => Command::PutInline(PutInline { kind: k, name, policy: other, document }),
-            8 => Command::Delete(Delete {
-                kind: k,
-                name: if k == 4 { arn } else { name },
-                ..Delete::default()
-            }),
+            7 => Command::PutInline(PutInline::new(k, name, other, document)),
+            8 => Command::Delete(Delete::new(k, name)),
+            9 => Command::Delete(Delete::new(ObjectKind::Policy, arn)),
             _ => Command::UpdateUser(UpdateUser { name, new_name: other, ..UpdateUser::default() }),
         },
     )

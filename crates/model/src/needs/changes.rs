@@ -2,7 +2,7 @@
 
 use super::{Need, Subject};
 use crate::{
-    AccountState, Command, EntityKind, ResourceKind,
+    AccountState, Command, EntityKind, ObjectKind, ResourceKind,
     command::{
         Attach, CreateAccessKey, Delete, PutBoundary, PutInline, UpdateAccessKey, UpdateRole,
     },
@@ -25,12 +25,6 @@ const CREDENTIAL_SERVICE: &str = "iam:ServiceSpecificCredentialServiceName";
 
 fn iam(action: &str, subject: Subject) -> Need {
     Need::new(&format!("iam:{action}"), subject)
-}
-
-/// The kind that commands number this way; 1, a user, where the number is unknown: then the command
-/// is refused for that.
-fn kind_of(number: u32) -> EntityKind {
-    EntityKind::from_number(number).unwrap_or(EntityKind::User)
 }
 
 fn word(kind: EntityKind) -> &'static str {
@@ -91,7 +85,7 @@ pub(super) fn needs(command: &Command, account: &AccountState) -> Vec<Need> {
             renamed("UpdateUser", Subject::user(account, &c.name), new)
         }
         Command::UpdateGroup(c) => update_group(account, c),
-        Command::Delete(c) => vec![delete(account, c)],
+        Command::Delete(c) => delete(account, c).into_iter().collect(),
         Command::CreateGroup(c) => {
             vec![iam("CreateGroup", Subject::absent(account, EntityKind::Group, &c.path, &c.name))]
         }
@@ -104,7 +98,9 @@ pub(super) fn needs(command: &Command, account: &AccountState) -> Vec<Need> {
             made("CreateRole", "TagRole", &subject, &c.tags, &c.boundary)
         }
         Command::UpdateRole(c) => update_role(account, c),
-        Command::PutBoundary(c) => vec![boundary(account, c)],
+        Command::PutBoundary(c) => {
+            c.kind().map(|kind| boundary(account, kind, c)).into_iter().collect()
+        }
         Command::CreatePolicy(c) => {
             let subject = Subject::new_policy(account, &c.path, &c.name);
             made("CreatePolicy", "TagPolicy", &subject, &c.tags, "")
@@ -116,8 +112,10 @@ pub(super) fn needs(command: &Command, account: &AccountState) -> Vec<Need> {
             let action = if c.delete { "DeletePolicyVersion" } else { "SetDefaultPolicyVersion" };
             vec![iam(action, Subject::named(account, &c.arn))]
         }
-        Command::Attach(c) => vec![attach(account, c)],
-        Command::PutInline(c) => vec![inline(account, c)],
+        Command::Attach(c) => c.kind().map(|kind| attach(account, kind, c)).into_iter().collect(),
+        Command::PutInline(c) => {
+            c.kind().map(|kind| inline(account, kind, c)).into_iter().collect()
+        }
         Command::CreateAccessKey(CreateAccessKey { user, .. }) => {
             vec![iam("CreateAccessKey", Subject::user(account, user))]
         }
@@ -224,16 +222,17 @@ fn update_group(account: &AccountState, c: &UpdateGroup) -> Vec<Need> {
     renamed("UpdateGroup", Subject::group(account, &c.name), new)
 }
 
-fn delete(account: &AccountState, c: &Delete) -> Need {
-    match EntityKind::from_number(c.kind) {
-        None => iam("DeletePolicy", Subject::named(account, &c.name)),
-        Some(EntityKind::Role) => {
+fn delete(account: &AccountState, c: &Delete) -> Option<Need> {
+    Some(match c.kind()? {
+        ObjectKind::Policy => iam("DeletePolicy", Subject::named(account, &c.name)),
+        ObjectKind::Entity(EntityKind::Role) => {
             iam("DeleteRole", Subject::role(account, &c.name)).with_own_boundary()
         }
-        Some(kind) => {
+        ObjectKind::Entity(kind) => {
             iam(&format!("Delete{}", word(kind)), Subject::entity(account, kind, &c.name))
         }
-    }
+        ObjectKind::Resource(_) => return None,
+    })
 }
 
 fn update_role(account: &AccountState, c: &UpdateRole) -> Vec<Need> {
@@ -254,8 +253,7 @@ fn update_role(account: &AccountState, c: &UpdateRole) -> Vec<Need> {
 }
 
 /// A boundary that is set is the request's; one that is taken off is the entity's own.
-fn boundary(account: &AccountState, c: &PutBoundary) -> Need {
-    let kind = kind_of(c.kind);
+fn boundary(account: &AccountState, kind: EntityKind, c: &PutBoundary) -> Need {
     let subject = Subject::entity(account, kind, &c.name);
     let action = |verb: &str| format!("{verb}{}PermissionsBoundary", word(kind));
     if c.arn.is_empty() {
@@ -264,16 +262,14 @@ fn boundary(account: &AccountState, c: &PutBoundary) -> Need {
     iam(&action("Put"), subject).with("iam:PermissionsBoundary", c.arn.as_str())
 }
 
-fn attach(account: &AccountState, c: &Attach) -> Need {
-    let kind = kind_of(c.kind);
+fn attach(account: &AccountState, kind: EntityKind, c: &Attach) -> Need {
     let verb = if c.attached { "Attach" } else { "Detach" };
     iam(&format!("{verb}{}Policy", word(kind)), Subject::entity(account, kind, &c.name))
         .with_own_boundary()
         .with(POLICY_ARN, c.arn.as_str())
 }
 
-fn inline(account: &AccountState, c: &PutInline) -> Need {
-    let kind = kind_of(c.kind);
+fn inline(account: &AccountState, kind: EntityKind, c: &PutInline) -> Need {
     let verb = if c.document.is_empty() { "Delete" } else { "Put" };
     iam(&format!("{verb}{}Policy", word(kind)), Subject::entity(account, kind, &c.name))
         .with_own_boundary()
@@ -285,7 +281,7 @@ fn lift(quarantine: &Quarantine) -> Need {
 }
 
 fn change_resource(account: &AccountState, c: &ChangeResource) -> Option<Vec<Need>> {
-    let (kind, change) = (ResourceKind::from_number(c.kind)?, c.change.as_ref()?);
+    let (kind, change) = (c.kind()?, c.change.as_ref()?);
     let is_token = kind == ResourceKind::MfaDevice && hardware_serial(&c.name).is_some();
     let action = match change {
         Change::Create(_) if is_token => "tidegate:ImportHardwareToken",
@@ -327,10 +323,8 @@ fn change_resource(account: &AccountState, c: &ChangeResource) -> Option<Vec<Nee
 /// What a report on last uses is about: an entity, or a part of the organization.
 fn reported(account: &AccountState, new: &Resource) -> Subject {
     match &new.body {
-        Some(Body::AccessReport(AccessReport { kind, subject }))
-            if *kind != ReportKind::Organization as u32 =>
-        {
-            Subject::named(account, subject)
+        Some(Body::AccessReport(report)) if report.kind() != Some(ReportKind::Organization) => {
+            Subject::named(account, &report.subject)
         }
         Some(Body::AccessReport(AccessReport { subject, .. })) => {
             let (partition, id) = (account.partition(), account.id());
@@ -392,14 +386,12 @@ fn tagged(kind: ResourceKind) -> Option<&'static str> {
 }
 
 fn change_tags(account: &AccountState, c: &ChangeTags) -> Option<Vec<Need>> {
-    let (word, subject) = match c.kind {
-        1 => ("User", Subject::user(account, &c.name)),
-        3 => ("Role", Subject::role(account, &c.name)),
-        4 => ("Policy", Subject::named(account, &c.name)),
-        other => {
-            let kind = ResourceKind::from_number(other.checked_sub(100)?)?;
-            (tagged(kind)?, Subject::resource(account, kind, &c.name))
-        }
+    let (word, subject) = match c.kind()? {
+        ObjectKind::Entity(EntityKind::Group) => return None,
+        ObjectKind::Entity(EntityKind::User) => ("User", Subject::user(account, &c.name)),
+        ObjectKind::Entity(EntityKind::Role) => ("Role", Subject::role(account, &c.name)),
+        ObjectKind::Policy => ("Policy", Subject::named(account, &c.name)),
+        ObjectKind::Resource(kind) => (tagged(kind)?, Subject::resource(account, kind, &c.name)),
     };
     let mut needs = Vec::new();
     if !c.put.is_empty() {

@@ -8,6 +8,21 @@ use crate::{
     resource::{Resource, holder},
 };
 
+/// All objects of one type in an account: the resource of a list operation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Collection {
+    /// `user/*`.
+    Users,
+    /// `group/*`.
+    Groups,
+    /// `role/*`.
+    Roles,
+    /// `policy/*`.
+    Policies,
+    /// `instance-profile/*`.
+    InstanceProfiles,
+}
+
 /// An entity that a call is about, with its own ARN, tags and permissions boundary.
 ///
 /// It can only be made from an entity that was found, or by AWS's rule for one that is not there: a
@@ -32,8 +47,15 @@ impl Subject {
         Self::plain("*".to_owned())
     }
 
-    /// All entities of a kind, `user`, `group`, `role`, `policy` and the like: what lists are about.
-    pub fn all(account: &AccountState, kind: &str) -> Self {
+    /// Returns the wildcard ARN of a collection, on which list operations are authorized.
+    pub fn all(account: &AccountState, collection: Collection) -> Self {
+        let kind = match collection {
+            Collection::Users => "user",
+            Collection::Groups => "group",
+            Collection::Roles => "role",
+            Collection::Policies => "policy",
+            Collection::InstanceProfiles => "instance-profile",
+        };
         Self::plain(format!("arn:{}:iam::{}:{kind}/*", account.partition(), account.id()))
     }
 

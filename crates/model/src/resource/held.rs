@@ -62,13 +62,6 @@ messages! {
         /// The role's name.
         role: String = (string, tag = "1");
     }
-    /// See [`ResourceKind::AccessReport`]. Its name is that of the job.
-    AccessReport {
-        /// One of [`ReportKind`].
-        kind: u32 = (uint32, tag = "1");
-        /// ARN of the user, group, role or policy that it is about; of a report on an organization, the path of the entity.
-        subject: String = (string, tag = "2");
-    }
     /// See [`ResourceKind::AccountProperties`]. Its name is the account's number.
     AccountProperties {
         /// Values by `Namespace/PropertyName`; in a change: those that change.
@@ -86,7 +79,29 @@ messages! {
     }
 }
 
-/// What a report is about, as [`AccessReport::kind`] numbers it.
+/// See [`ResourceKind::AccessReport`]. The resource's name is the job id.
+#[derive(Clone, PartialEq, Eq, Message)]
+pub struct AccessReport {
+    #[prost(uint32, tag = "1")]
+    kind: u32,
+    /// ARN of the user, group, role or policy; for an organization report, the entity path.
+    #[prost(string, tag = "2")]
+    pub subject: String,
+}
+
+impl AccessReport {
+    /// Creates the report.
+    pub fn new(kind: ReportKind, subject: String) -> Self {
+        Self { kind: kind as u32, subject }
+    }
+
+    /// Returns the kind, or `None` if this build does not know the encoded number.
+    pub fn kind(&self) -> Option<ReportKind> {
+        ReportKind::from_number(self.kind)
+    }
+}
+
+/// The scope of an [`AccessReport`]. The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ReportKind {
     /// Services that an entity may use.
@@ -95,6 +110,14 @@ pub enum ReportKind {
     Actions = 2,
     /// Services used in an organization.
     Organization = 3,
+}
+
+impl ReportKind {
+    fn from_number(number: u32) -> Option<Self> {
+        [Self::Services, Self::Actions, Self::Organization]
+            .into_iter()
+            .find(|k| *k as u32 == number)
+    }
 }
 
 /// The name of something that a user holds; an empty user: the root user.
@@ -177,7 +200,7 @@ pub(super) fn action(kind: ResourceKind, change: &Change) -> &'static str {
         },
         (ResourceKind::ServiceCredential, Change::Delete(_)) => "DeleteServiceSpecificCredential",
         (ResourceKind::AccessReport, Change::Create(new)) => match &new.body {
-            Some(Body::AccessReport(r)) if r.kind == ReportKind::Organization as u32 => {
+            Some(Body::AccessReport(r)) if r.kind() == Some(ReportKind::Organization) => {
                 "GenerateOrganizationsAccessReport"
             }
             _ => "GenerateServiceLastAccessedDetails",

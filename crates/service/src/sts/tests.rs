@@ -2,7 +2,7 @@
 
 use tidegate_authn::{ClusterKey, NodeKey};
 use tidegate_model::{
-    CallerRef, Command, Envelope, GroupState, Key,
+    CallerRef, Command, EntityKind, Envelope, GroupState, Key,
     command::{CreateAccessKey, CreateRole, CreateUser, InitAccount, PutInline},
     record::{AccessKey, AccountPlacement, Placement},
 };
@@ -83,10 +83,10 @@ impl Rig {
             id: "ADA".into(),
             ..CreateAccessKey::default()
         }));
-        rig.grant(1, "ada", &allow(r#""*""#));
+        rig.grant(EntityKind::User, "ada", &allow(r#""*""#));
         for name in ["worker", "next"] {
             rig.role(name, TRUSTED);
-            rig.grant(3, name, &allow(r#""*""#));
+            rig.grant(EntityKind::Role, name, &allow(r#""*""#));
         }
         rig
     }
@@ -133,9 +133,9 @@ impl Rig {
         self.apply(ACCOUNT, Self::reference(ACCOUNT, caller_kind::ROOT, "ROOT"), command);
     }
 
-    fn grant(&mut self, kind: u32, name: &str, document: &str) {
+    fn grant(&mut self, kind: EntityKind, name: &str, document: &str) {
         let (name, policy, document) = (name.into(), "own".into(), document.into());
-        self.root(Command::PutInline(PutInline { kind, name, policy, document }));
+        self.root(Command::PutInline(PutInline::new(kind, name, policy, document)));
     }
 
     fn role(&mut self, name: &str, trust: &str) {
@@ -160,7 +160,7 @@ impl Rig {
         let resolved = state.resolve(&reference, now.0).unwrap();
         let context = Context::default();
         Caller {
-            witness: None,
+            checks: None,
             reference,
             account,
             group: GroupId(1),
@@ -446,7 +446,7 @@ fn a_users_session_ends_with_the_user() {
     let mut rig = Rig::new();
     let issued = rig.begin(&rig.ada(), 0, None).unwrap();
     let reference = reference_of(issued.session);
-    rig.grant(1, "ada", "");
+    rig.grant(EntityKind::User, "ada", "");
     let gone = tidegate_model::command::UpdateAccessKey {
         user: "ada".into(),
         id: "ADA".into(),
@@ -456,8 +456,7 @@ fn a_users_session_ends_with_the_user() {
     rig.root(Command::UpdateAccessKey(gone));
     let state = Arc::clone(rig.view.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap());
     assert!(state.resolve(&reference, NOW.0).is_ok());
-    let delete =
-        tidegate_model::command::Delete { kind: 1, name: "ada".into(), ..Default::default() };
+    let delete = tidegate_model::command::Delete::new(EntityKind::User, "ada".into());
     rig.root(Command::Delete(delete));
     let state = Arc::clone(rig.view.account(AccountId::from_u64(ACCOUNT).unwrap()).unwrap());
     assert!(state.resolve(&reference, NOW.0).is_err());
@@ -493,13 +492,13 @@ fn a_federated_user_may_do_what_both_the_user_and_its_session_allow() {
         let bad = GetFederationToken { name: name.into(), ..request.clone() };
         assert_eq!(why(rig.federate(&rig.ada(), &bad)), Reason::ValidationError);
     }
-    rig.grant(1, "ada", &allow(r#"["sts:GetFederationToken","s3:*"]"#));
+    rig.grant(EntityKind::User, "ada", &allow(r#"["sts:GetFederationToken","s3:*"]"#));
     let tagged = rig.federate(&rig.ada(), &request).unwrap_err();
     assert!(tagged.message.contains("sts:TagSession"), "{tagged}");
     let untagged = GetFederationToken { tags: Vec::new(), ..request };
     let bob = rig.holder(&rig.federate(&rig.ada(), &untagged).unwrap().token, NOW);
     assert_eq!(why(check(&bob, "ec2:RunInstances", "*")), Reason::AccessDenied);
-    rig.grant(1, "ada", &allow(r#""s3:*""#));
+    rig.grant(EntityKind::User, "ada", &allow(r#""s3:*""#));
     assert_eq!(why(rig.federate(&rig.ada(), &untagged)), Reason::AccessDenied);
 }
 
@@ -561,7 +560,7 @@ fn a_role_of_another_account_needs_the_word_of_both_and_remembers_where_its_sess
     }
     // The trust policy names her; across accounts her own policies must allow it too.
     rig.view.region = tidegate_model::region::RegionState::default();
-    rig.grant(1, "ada", &allow(r#""s3:*""#));
+    rig.grant(EntityKind::User, "ada", &allow(r#""s3:*""#));
     assert_eq!(why(rig.assume(&rig.ada(), &guest("agreed"))), Reason::AccessDenied);
 }
 

@@ -19,7 +19,7 @@ use crate::{
 
 fn change(name: &str, kind: ResourceKind, change: Change) -> Command {
     let name = name.to_owned();
-    Command::ChangeResource(ChangeResource { kind: kind as u32, name, change: Some(change) })
+    Command::ChangeResource(ChangeResource::new(kind, name, change))
 }
 
 fn resource(name: &str, body: Body) -> Resource {
@@ -86,7 +86,7 @@ fn what_a_user_holds_is_limited_is_his_and_goes_where_his_name_goes() {
     let key = moved.resource(kind, "eve/k1").unwrap();
     assert_eq!(holder(&key.value.name), ("eve", "K1"));
     assert!(matches!(&key.value.body, Some(Body::SshPublicKey(k)) if !k.active && k.key == "1"));
-    let gone = Command::Delete(Delete { kind: 1, name: "eve".into(), ..Delete::default() });
+    let gone = Command::Delete(Delete::new(EntityKind::User, "eve".into()));
     assert_eq!(refused(&mut world, gone.clone()), RejectionKind::DeleteConflict);
     for n in 0..crate::SSH_KEYS_MAX {
         world.root(change(&format!("eve/k{n}"), kind, Change::Delete(true))).unwrap();
@@ -154,7 +154,7 @@ fn a_server_certificate_is_renamed_and_moved() {
 fn reports_are_remembered_up_to_a_bound_and_nobody_makes_tasks_up() {
     let mut world = World::new();
     let report = |n: usize| {
-        let body = AccessReport { kind: ReportKind::Services as u32, subject: "arn".into() };
+        let body = AccessReport::new(ReportKind::Services, "arn".into());
         create(&format!("job{n:03}"), Body::AccessReport(body))
     };
     for n in 0..crate::TASKS_MAX + 2 {
@@ -212,7 +212,7 @@ fn the_role_of_a_service_is_changed_by_nobody_else() {
     world.root(make("autoscaling.amazonaws.com", "two")).unwrap();
     let name = || "AWSServiceRoleForAutoScaling".to_owned();
     let read_only = || "arn:aws:iam::aws:policy/ReadOnlyAccess".to_owned();
-    let attach = |attached| Attach { kind: 3, name: name(), arn: read_only(), attached };
+    let attach = |attached| Attach::new(EntityKind::Role, name(), read_only(), attached);
     let trust = UpdateRole { name: name(), trust_policy: TRUST.into(), ..Default::default() };
     let longer = UpdateRole { name: name(), session_seconds_max: 7_200, ..Default::default() };
     for command in [
@@ -220,14 +220,9 @@ fn the_role_of_a_service_is_changed_by_nobody_else() {
         Command::Attach(attach(false)),
         Command::UpdateRole(trust),
         Command::UpdateRole(longer),
-        Command::PutBoundary(PutBoundary { kind: 3, name: name(), arn: read_only() }),
-        Command::PutInline(PutInline {
-            kind: 3,
-            name: name(),
-            policy: "x".into(),
-            document: "{}".into(),
-        }),
-        Command::Delete(Delete { kind: 3, name: name(), ..Default::default() }),
+        Command::PutBoundary(PutBoundary::new(EntityKind::Role, name(), read_only())),
+        Command::PutInline(PutInline::new(EntityKind::Role, name(), "x".into(), "{}".into())),
+        Command::Delete(Delete::new(EntityKind::Role, name())),
     ] {
         assert_eq!(refused(&mut world, command), RejectionKind::UnmodifiableEntity);
     }
@@ -235,12 +230,12 @@ fn the_role_of_a_service_is_changed_by_nobody_else() {
     let forged =
         CreateRole { name: "x".into(), path, trust_policy: TRUST.into(), ..Default::default() };
     assert_eq!(refused(&mut world, Command::CreateRole(forged)), RejectionKind::InvalidInput);
-    let stolen = Attach {
-        kind: 1,
-        name: "ada".into(),
-        arn: "arn:aws:iam::aws:policy/aws-service-role/AutoScalingServiceRolePolicy".into(),
-        attached: true,
-    };
+    let stolen = Attach::new(
+        EntityKind::User,
+        "ada".into(),
+        "arn:aws:iam::aws:policy/aws-service-role/AutoScalingServiceRolePolicy".into(),
+        true,
+    );
     world.root(create_user("ada")).unwrap();
     assert_eq!(refused(&mut world, Command::Attach(stolen)), RejectionKind::PolicyNotAttachable);
     let delete = |name: String| {

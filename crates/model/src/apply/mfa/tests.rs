@@ -14,11 +14,7 @@ use tidegate_policy::AccountId;
 const STEP: u64 = 1_000;
 
 fn change(kind: ResourceKind, name: &str, change: Change) -> Command {
-    Command::ChangeResource(ChangeResource {
-        kind: kind as u32,
-        name: name.to_owned(),
-        change: Some(change),
-    })
+    Command::ChangeResource(ChangeResource::new(kind, name.to_owned(), change))
 }
 
 fn phone(name: &str) -> Command {
@@ -149,12 +145,12 @@ fn the_root_users_credentials_are_its_own_affair() {
     let all =
         r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Action":"*","Resource":"*"}}"#;
     world
-        .root(Command::PutInline(PutInline {
-            kind: 1,
-            name: "ada".into(),
-            policy: "all".into(),
-            document: all.into(),
-        }))
+        .root(Command::PutInline(PutInline::new(
+            EntityKind::User,
+            "ada".into(),
+            "all".into(),
+            all.into(),
+        )))
         .unwrap();
     let key = CreateAccessKey { id: "NEWKEY".into(), ..CreateAccessKey::default() };
     for command in [enable("", STEP), deactivate(""), Command::CreateAccessKey(key)] {
@@ -195,9 +191,7 @@ fn a_device_in_use_holds_on_to_its_user() {
         ..Default::default()
     };
     world.root(Command::UpdateAccessKey(key)).unwrap();
-    let delete = |name: &str| {
-        Command::Delete(Delete { kind: 1, name: name.to_owned(), ..Delete::default() })
-    };
+    let delete = |name: &str| Command::Delete(Delete::new(EntityKind::User, name.to_owned()));
     assert_eq!(kind(world.root(delete("ada"))), RejectionKind::DeleteConflict);
     let rename = UpdateUser { name: "ada".into(), new_name: "Eve".into(), ..UpdateUser::default() };
     world.root(Command::UpdateUser(rename)).unwrap();

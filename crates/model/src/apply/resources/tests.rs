@@ -14,11 +14,7 @@ use crate::{
 use tidegate_policy::AccountId;
 
 fn change(name: &str, kind: ResourceKind, change: Change) -> Command {
-    Command::ChangeResource(ChangeResource {
-        kind: kind as u32,
-        name: name.to_owned(),
-        change: Some(change),
-    })
+    Command::ChangeResource(ChangeResource::new(kind, name.to_owned(), change))
 }
 
 fn resource(name: &str, body: Body) -> Resource {
@@ -48,8 +44,8 @@ fn role(name: &str) -> Command {
     })
 }
 
-fn delete(kind: u32, name: &str) -> Command {
-    Command::Delete(Delete { kind, name: name.to_owned(), etag: String::new() })
+fn delete(kind: impl Into<ObjectKind>, name: &str) -> Command {
+    Command::Delete(Delete::new(kind, name.to_owned()))
 }
 
 #[test]
@@ -64,7 +60,10 @@ fn an_instance_profile_holds_one_role_and_holds_on_to_it() {
     assert_eq!(refused(&mut world, add("server")).0, RejectionKind::LimitExceeded);
     let gone = change("web", kind, Change::Delete(true));
     assert_eq!(refused(&mut world, gone.clone()).0, RejectionKind::DeleteConflict);
-    assert_eq!(refused(&mut world, delete(3, "server")).0, RejectionKind::DeleteConflict);
+    assert_eq!(
+        refused(&mut world, delete(EntityKind::Role, "server")).0,
+        RejectionKind::DeleteConflict
+    );
     let remove = change("web", kind, Change::Remove("SERVER".to_owned()));
     world.root(remove.clone()).unwrap();
     assert_eq!(refused(&mut world, remove).0, RejectionKind::NoSuchEntity);
@@ -73,7 +72,7 @@ fn an_instance_profile_holds_one_role_and_holds_on_to_it() {
         refused(&mut world, gone),
         (RejectionKind::NoSuchEntity, "Instance Profile web cannot be found.".to_owned())
     );
-    world.root(delete(3, "server")).unwrap();
+    world.root(delete(EntityKind::Role, "server")).unwrap();
     world.check_fold();
 }
 
@@ -162,7 +161,10 @@ fn a_password_belongs_to_its_user_whatever_the_user_is_called() {
     assert_eq!(refused(&mut world, create("ada", login("h", None))).0, RejectionKind::NoSuchEntity);
     world.root(create_user("ada")).unwrap();
     world.root(create("ada", login("h", Some(true)))).unwrap();
-    assert_eq!(refused(&mut world, delete(1, "ada")).0, RejectionKind::DeleteConflict);
+    assert_eq!(
+        refused(&mut world, delete(EntityKind::User, "ada")).0,
+        RejectionKind::DeleteConflict
+    );
     let rename = UpdateUser {
         name: "ada".to_owned(),
         new_name: "Grace".to_owned(),
@@ -191,11 +193,13 @@ fn tags_are_replaced_where_they_stand_and_taken_off_by_key() {
     world.root(create_user("ada")).unwrap();
     world.root(create("web", Body::InstanceProfile(InstanceProfile::default()))).unwrap();
     let tag = |key: &str, value: &str| Tag { key: key.to_owned(), value: value.to_owned() };
-    let tags = |kind, name: &str, put: Vec<Tag>, remove: &[&str]| {
+    let tags = |kind: ObjectKind, name: &str, put: Vec<Tag>, remove: &[&str]| {
         let remove = remove.iter().map(|s| (*s).to_owned()).collect();
-        Command::ChangeTags(ChangeTags { kind, name: name.to_owned(), put, remove })
+        Command::ChangeTags(ChangeTags::new(kind, name.to_owned(), put, remove))
     };
-    for (kind, name) in [(1, "ada"), (101, "web")] {
+    for (kind, name) in
+        [(EntityKind::User.into(), "ada"), (ResourceKind::InstanceProfile.into(), "web")]
+    {
         world.root(tags(kind, name, vec![tag("Team", "a"), tag("stage", "dev")], &[])).unwrap();
         world.root(tags(kind, name, vec![tag("team", "b")], &[])).unwrap();
         world.root(tags(kind, name, vec![], &["STAGE", "absent"])).unwrap();
@@ -205,10 +209,10 @@ fn tags_are_replaced_where_they_stand_and_taken_off_by_key() {
     let profile = now.resource(ResourceKind::InstanceProfile, "web").unwrap();
     assert_eq!(profile.value.tags, [tag("team", "b")]);
     let many: Vec<Tag> = (0..50).map(|n| tag(&format!("k{n}"), "")).collect();
-    let many = refused(&mut world, tags(1, "ada", many, &[]));
+    let many = refused(&mut world, tags(EntityKind::User.into(), "ada", many, &[]));
     assert_eq!(many.0, RejectionKind::LimitExceeded);
     assert_eq!(
-        refused(&mut world, tags(3, "none", vec![tag("a", "b")], &[])).0,
+        refused(&mut world, tags(EntityKind::Role.into(), "none", vec![tag("a", "b")], &[])).0,
         RejectionKind::NoSuchEntity
     );
     world.check_fold();
@@ -223,7 +227,7 @@ fn a_renamed_group_keeps_its_members_and_policies() {
     let member = Membership { group: "devs".into(), user: "ada".into(), member: true };
     world.root(Command::Membership(member)).unwrap();
     let arn = "arn:aws:iam::aws:policy/ReadOnlyAccess";
-    let attach = Attach { kind: 2, name: "devs".into(), arn: arn.into(), attached: true };
+    let attach = Attach::new(EntityKind::Group, "devs".into(), arn.into(), true);
     world.root(Command::Attach(attach)).unwrap();
     let rename =
         UpdateGroup { name: "devs".into(), new_name: "Ops".into(), new_path: "/a/".into() };

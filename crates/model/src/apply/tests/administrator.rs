@@ -9,11 +9,11 @@ fn the_administrators_follow_their_policies() {
         let mut world = World::new();
         let put = |kind, name: &str, document: &str| {
             let (name, policy, document) = (named(name), named("P"), named(document));
-            Command::PutInline(PutInline { kind, name, policy, document })
+            Command::PutInline(PutInline::new(kind, name, policy, document))
         };
         for name in (0..others).map(|n| format!("ada{n}")) {
             world.root(create_user(&name)).unwrap();
-            world.root(put(1, &name, POLICY)).unwrap();
+            world.root(put(EntityKind::User, &name, POLICY)).unwrap();
         }
         let group = CreateGroup { name: named("Ada"), ..CreateGroup::default() };
         let member = |member| {
@@ -24,12 +24,12 @@ fn the_administrators_follow_their_policies() {
         let steps = [
             (create_user("Ada"), ""),
             (Command::CreateGroup(group), ""),
-            (put(1, "ADA", POLICY), "user/Ada"),
-            (put(1, "Ada", &POLICY.replace("iam:*", "iam:Get*")), ""),
-            (put(1, "Ada", POLICY), "user/Ada"),
+            (put(EntityKind::User, "ADA", POLICY), "user/Ada"),
+            (put(EntityKind::User, "Ada", &POLICY.replace("iam:*", "iam:Get*")), ""),
+            (put(EntityKind::User, "Ada", POLICY), "user/Ada"),
             (Command::UpdateUser(rename), "user/Eve"),
-            (put(1, "Eve", ""), ""),
-            (put(2, "Ada", POLICY), "group/Ada"),
+            (put(EntityKind::User, "Eve", ""), ""),
+            (put(EntityKind::Group, "Ada", POLICY), "group/Ada"),
             (member(true), "user/Eve group/Ada"),
             (member(false), "group/Ada"),
             (attach("Eve", READ_ONLY, true), "group/Ada"),

@@ -29,7 +29,7 @@ fn tags() -> Vec<Tag> {
 
 fn change(name: &str, kind: ResourceKind, change: Change) -> Command {
     let name = name.to_owned();
-    Command::ChangeResource(ChangeResource { kind: kind as u32, name, change: Some(change) })
+    Command::ChangeResource(ChangeResource::new(kind, name, change))
 }
 
 fn create(name: &str, body: Body) -> Command {
@@ -38,13 +38,13 @@ fn create(name: &str, body: Body) -> Command {
     change(name, kind, Change::Create(new))
 }
 
-fn put(kind: u32, name: &str, document: &str) -> Command {
+fn put(kind: EntityKind, name: &str, document: &str) -> Command {
     let (name, document) = (name.into(), document.into());
-    Command::PutInline(PutInline { kind, name, policy: "own".into(), document })
+    Command::PutInline(PutInline::new(kind, name, "own".into(), document))
 }
 
-fn boundary(kind: u32, name: &str, arn: &str) -> Command {
-    Command::PutBoundary(PutBoundary { kind, name: name.into(), arn: arn.into() })
+fn boundary(kind: EntityKind, name: &str, arn: &str) -> Command {
+    Command::PutBoundary(PutBoundary::new(kind, name.into(), arn.into()))
 }
 
 fn git_credential() -> Body {
@@ -112,13 +112,13 @@ fn commands() -> Vec<Command> {
     let (boss, admin, crew) = ("BOSS", "aDMIN", "crEW");
     let role = |c: UpdateRole| Command::UpdateRole(UpdateRole { name: text(admin), ..c });
     let attach = |kind, name: &str, attached| {
-        Command::Attach(Attach { kind, name: text(name), arn: GUARD.into(), attached })
+        Command::Attach(Attach::new(kind, text(name), GUARD.into(), attached))
     };
     let credential =
         |c: Change| change(&format!("{boss}/acca1"), ResourceKind::ServiceCredential, c);
-    let tag = |kind, name: &str, put: Vec<Tag>, remove: &[&str]| {
+    let tag = |kind: ObjectKind, name: &str, put: Vec<Tag>, remove: &[&str]| {
         let remove = remove.iter().map(ToString::to_string).collect();
-        Command::ChangeTags(ChangeTags { kind, name: text(name), put, remove })
+        Command::ChangeTags(ChangeTags::new(kind, text(name), put, remove))
     };
     let profile = |c| change("WEB", ResourceKind::InstanceProfile, c);
     let user = || text(boss);
@@ -131,7 +131,7 @@ fn commands() -> Vec<Command> {
         (ResourceKind::MfaDevice, "Phone"),
     ];
     let tagged = resources.into_iter().flat_map(|(kind, name)| {
-        let kind = 100 + kind as u32;
+        let kind = ObjectKind::from(kind);
         [tag(kind, name, tags(), &[]), tag(kind, name, Vec::new(), &["Team"])]
     });
     let mut commands = vec![
@@ -141,10 +141,10 @@ fn commands() -> Vec<Command> {
             new_path: "/top/".into(),
             ..UpdateUser::default()
         }),
-        delete(1, boss),
-        delete(2, crew),
-        delete(3, admin),
-        delete(4, GUARD),
+        delete(EntityKind::User, boss),
+        delete(EntityKind::Group, crew),
+        delete(EntityKind::Role, admin),
+        delete(ObjectKind::Policy, GUARD),
         Command::CreateGroup(CreateGroup { name: "new".into(), ..CreateGroup::default() }),
         Command::UpdateGroup(UpdateGroup {
             name: text(crew),
@@ -167,10 +167,10 @@ fn commands() -> Vec<Command> {
             ..UpdateRole::default()
         }),
         role(UpdateRole { trust_policy: TRUST.into(), ..UpdateRole::default() }),
-        boundary(1, boss, READ_ONLY),
-        boundary(1, boss, ""),
-        boundary(3, admin, READ_ONLY),
-        boundary(3, admin, ""),
+        boundary(EntityKind::User, boss, READ_ONLY),
+        boundary(EntityKind::User, boss, ""),
+        boundary(EntityKind::Role, admin, READ_ONLY),
+        boundary(EntityKind::Role, admin, ""),
         Command::CreatePolicy(CreatePolicy {
             name: "New".into(),
             tags: tags(),
@@ -182,18 +182,18 @@ fn commands() -> Vec<Command> {
         }),
         Command::PolicyVersion(PolicyVersion { arn: GUARD.into(), version: 1, delete: false }),
         Command::PolicyVersion(PolicyVersion { arn: GUARD.into(), version: 1, delete: true }),
-        attach(1, boss, true),
-        attach(1, boss, false),
-        attach(2, crew, true),
-        attach(2, crew, false),
-        attach(3, admin, true),
-        attach(3, admin, false),
-        put(1, boss, POLICY),
-        put(1, boss, ""),
-        put(2, crew, POLICY),
-        put(2, crew, ""),
-        put(3, admin, POLICY),
-        put(3, admin, ""),
+        attach(EntityKind::User, boss, true),
+        attach(EntityKind::User, boss, false),
+        attach(EntityKind::Group, crew, true),
+        attach(EntityKind::Group, crew, false),
+        attach(EntityKind::Role, admin, true),
+        attach(EntityKind::Role, admin, false),
+        put(EntityKind::User, boss, POLICY),
+        put(EntityKind::User, boss, ""),
+        put(EntityKind::Group, crew, POLICY),
+        put(EntityKind::Group, crew, ""),
+        put(EntityKind::Role, admin, POLICY),
+        put(EntityKind::Role, admin, ""),
         Command::CreateAccessKey(CreateAccessKey { user: user(), ..CreateAccessKey::default() }),
         Command::UpdateAccessKey(UpdateAccessKey { user: user(), ..UpdateAccessKey::default() }),
         Command::UpdateAccessKey(UpdateAccessKey {
@@ -217,12 +217,12 @@ fn commands() -> Vec<Command> {
         })),
         credential(Change::Update(Resource { body: body(), ..Resource::default() })),
         credential(Change::Delete(true)),
-        tag(1, boss, tags(), &[]),
-        tag(1, boss, Vec::new(), &["Team"]),
-        tag(3, admin, tags(), &[]),
-        tag(3, admin, Vec::new(), &["Team"]),
-        tag(4, GUARD, tags(), &[]),
-        tag(4, GUARD, Vec::new(), &["Team"]),
+        tag(EntityKind::User.into(), boss, tags(), &[]),
+        tag(EntityKind::User.into(), boss, Vec::new(), &["Team"]),
+        tag(EntityKind::Role.into(), admin, tags(), &[]),
+        tag(EntityKind::Role.into(), admin, Vec::new(), &["Team"]),
+        tag(ObjectKind::Policy, GUARD, tags(), &[]),
+        tag(ObjectKind::Policy, GUARD, Vec::new(), &["Team"]),
         Command::CreateServiceLinkedRole(CreateServiceLinkedRole {
             service: "autoscaling.amazonaws.com".into(),
             ..CreateServiceLinkedRole::default()
@@ -316,7 +316,7 @@ fn every_condition_key_of_the_reference_is_told() {
 /// A user of this account with one inline policy, and its access key.
 fn limited(world: &mut World, policy: &str) -> CallerRef {
     world.root(create_user("limited")).unwrap();
-    world.root(put(1, "limited", policy)).unwrap();
+    world.root(put(EntityKind::User, "limited", policy)).unwrap();
     let key =
         CreateAccessKey { user: "limited".into(), id: "LIMITED".into(), ..Default::default() };
     world.root(Command::CreateAccessKey(key)).unwrap();
@@ -356,7 +356,7 @@ fn who_may_make_users_inside_a_boundary_makes_no_others() {
     assert_eq!(may(user("bound", READ_ONLY)).map(drop), denied);
     may(user("bound", GUARD)).unwrap();
     may(attach("bound", READ_ONLY, true)).unwrap();
-    may(put(1, "BOUND", POLICY)).unwrap();
+    may(put(EntityKind::User, "BOUND", POLICY)).unwrap();
     assert_eq!(may(attach("limited", READ_ONLY, true)).map(drop), denied);
 }
 
@@ -364,8 +364,7 @@ fn who_may_make_users_inside_a_boundary_makes_no_others() {
 fn nobody_sets_tags_that_are_reserved() {
     let mut world = world();
     let tag = |key: &str| Tag { key: key.into(), value: "1".into() };
-    let put =
-        |key| ChangeTags { kind: 1, name: "boss".into(), put: vec![tag(key)], remove: vec![] };
+    let put = |key| ChangeTags::new(EntityKind::User, "boss".into(), vec![tag(key)], vec![]);
     for key in ["aws:cloudformation:stack-name", "AWS:x"] {
         let refused = world.root(Command::ChangeTags(put(key))).unwrap_err();
         assert_eq!(refused.kind(), RejectionKind::InvalidInput);

@@ -30,8 +30,7 @@ fn apply_compares_conditions_as_aws_does() {
         r#""Resource":"*""#,
         r#""Resource":"*","Condition":{"ArnLike":{"aws:PrincipalArn":"arn:aws:iam"}}"#,
     );
-    let put =
-        PutInline { kind: 1, name: "ada".to_owned(), policy: "all".to_owned(), document: short };
+    let put = PutInline::new(EntityKind::User, "ada".to_owned(), "all".to_owned(), short);
     world.root(Command::PutInline(put)).unwrap();
     world.apply_as(ada, "", create_user("last")).unwrap();
 }
@@ -40,7 +39,7 @@ fn apply_compares_conditions_as_aws_does() {
 fn a_call_brings_only_what_aws_takes() {
     let inline = |document: &str| {
         let document = document.to_owned();
-        Command::PutInline(PutInline { kind: 1, document, ..PutInline::default() })
+        Command::PutInline(PutInline::new(EntityKind::User, String::new(), String::new(), document))
     };
     let role = |trust_policy: &str| {
         let trust_policy = trust_policy.to_owned();

@@ -45,12 +45,8 @@ pub(super) fn with_ada() -> (World, CallerRef) {
     world.root(create_user("ada")).unwrap();
     let key = CreateAccessKey { user: "ada".into(), id: "ADAKEY".into(), ..Default::default() };
     world.root(Command::CreateAccessKey(key)).unwrap();
-    let put = PutInline {
-        kind: 1,
-        name: "ada".into(),
-        policy: "all".into(),
-        document: POLICY.replace("iam:*", "*"),
-    };
+    let put =
+        PutInline::new(EntityKind::User, "ada".into(), "all".into(), POLICY.replace("iam:*", "*"));
     world.root(Command::PutInline(put)).unwrap();
     let ada = CallerRef { kind: caller_kind::USER, access_key: "ADAKEY".into(), ..root() };
     (world, ada)
@@ -161,8 +157,7 @@ fn sessions_are_void_from_the_import_on() {
         ..CreateRole::default()
     };
     world.root(Command::CreateRole(role)).unwrap();
-    let put =
-        PutInline { kind: 3, name: "r".into(), policy: "all".into(), document: POLICY.into() };
+    let put = PutInline::new(EntityKind::Role, "r".into(), "all".into(), POLICY.into());
     world.root(Command::PutInline(put)).unwrap();
     let session = |issued| CallerRef {
         kind: caller_kind::SESSION,

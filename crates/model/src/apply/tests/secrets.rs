@@ -39,11 +39,11 @@ fn sealed() -> World {
         ..Resource::default()
     };
     world
-        .root(Command::ChangeResource(ChangeResource {
-            kind: ResourceKind::MfaDevice as u32,
-            name: "Phone".into(),
-            change: Some(Change::Create(device)),
-        }))
+        .root(Command::ChangeResource(ChangeResource::new(
+            ResourceKind::MfaDevice,
+            "Phone".into(),
+            Change::Create(device),
+        )))
         .unwrap();
     let key = |n: u8| OutboundKey {
         id: format!("k{n}"),
@@ -124,8 +124,8 @@ fn make_device(world: &mut World, name: &str) -> Result<ReplyBox, Rejection> {
         body: Some(Body::MfaDevice(MfaDevice::default())),
         ..Resource::default()
     };
-    let (kind, change) = (ResourceKind::MfaDevice as u32, Some(Change::Create(new)));
-    world.root(Command::ChangeResource(ChangeResource { kind, name: name.to_owned(), change }))
+    let (kind, change) = (ResourceKind::MfaDevice, Change::Create(new));
+    world.root(Command::ChangeResource(ChangeResource::new(kind, name.to_owned(), change)))
 }
 
 #[test]

@@ -54,7 +54,7 @@ fn who_is_deleted_and_made_again_is_not_trusted() {
     world.user("ada", "AIDAFIRST");
     world.root(create_role(ADA, &[])).unwrap();
     assert!(world.trusts(&ada("AIDAFIRST")));
-    let delete = Delete { kind: 1, name: "ada".into(), ..Delete::default() };
+    let delete = Delete::new(EntityKind::User, "ada".into());
     world.root(Command::Delete(delete)).unwrap();
     world.user("ada", "AIDASECOND");
     assert!(!world.trusts(&ada("AIDASECOND")));

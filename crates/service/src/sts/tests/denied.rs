@@ -6,7 +6,7 @@ use super::*;
 fn a_denial_is_read_by_its_own_account_alone() {
     let mut rig = Rig::new();
     let deny = r#"{"Version":"2012-10-17","Statement":{"Sid":"NoRoles","Effect":"Deny","Action":"iam:*","Resource":"*"}}"#;
-    rig.grant(1, "ada", deny);
+    rig.grant(EntityKind::User, "ada", deny);
     let mut ada = rig.ada();
     ada.context.insert("aws:TagKeys", Value::Many(vec!["a".into(), "b".into()]));
     let role = "arn:aws:iam::123456789012:role/*";
@@ -32,7 +32,7 @@ fn a_denial_is_read_by_its_own_account_alone() {
     let forged = String::from_utf8(forged).unwrap();
     assert!(crate::decode_authorization_message(&key(), own, &forged).is_err());
     // The trust policy's refusal has one too.
-    rig.grant(1, "ada", &allow(r#""s3:*""#));
+    rig.grant(EntityKind::User, "ada", &allow(r#""s3:*""#));
     assert!(rig.assume(&rig.ada(), &worker()).unwrap_err().denial.is_some());
 }
 

@@ -45,8 +45,8 @@ fn what_a_target_made_for_others_is_told_with_the_command_that_ends_it() {
         body: Some(Body::Instance(instance)),
         ..Resource::default()
     };
-    let (kind, change) = (ResourceKind::Instance as u32, Some(Change::Create(made)));
-    let register = ChangeResource { kind, name: name.into(), change };
+    let (kind, change) = (ResourceKind::Instance, Change::Create(made));
+    let register = ChangeResource::new(kind, name.into(), change);
     rig.apply(ACCOUNT, ada, Command::ChangeResource(register));
 
     let caller = rig.caller(Rig::reference(ACCOUNT, caller_kind::ROOT, "ROOT"), NOW);

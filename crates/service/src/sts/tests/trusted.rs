@@ -62,8 +62,8 @@ fn a_principal_of_another_account_is_shown_by_his_name_of_now_and_then_by_his_id
     let rename = UpdateUser { name: "eve".into(), new_name: "eva".into(), ..Default::default() };
     rig.other(Command::UpdateUser(rename));
     assert_eq!(rig.shown(), EVE.replace("eve", "eva"));
-    let kind = EntityKind::User as u32;
-    rig.other(Command::Delete(Delete { kind, name: "eva".into(), ..Delete::default() }));
+    let kind = EntityKind::User;
+    rig.other(Command::Delete(Delete::new(kind, "eva".into())));
     rig.eve("AIDAAGAIN");
     assert_eq!(rig.shown(), "AIDAEVE");
 }
