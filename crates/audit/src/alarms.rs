@@ -14,6 +14,8 @@ pub const QUIET: &str = "quietDays";
 pub const NEW_NETWORK: &str = "newNetwork";
 /// The fact of a failed sign-in. It gives a keyed hash of the name: people type passwords there.
 pub const TRIED_NAME: &str = "nameHash";
+/// The fact of a root recovery request. It gives the time from which the recovery can be completed.
+pub const RECOVERY_DUE: &str = "recoveryDue";
 /// PCI DSS 8.2.6 calls an account inactive after so many days.
 pub const QUIET_DAYS: u64 = 90;
 
@@ -108,7 +110,20 @@ fn hash(account: u64, text: &str) -> i64 {
 
 /// The alarm for a change that has succeeded.
 fn of_change(event: &Event, caller: &str) -> Option<(Rule, String)> {
+    let recovery = |status: &str| {
+        let Event { account, address, .. } = event;
+        let message =
+            format!("the root user of {account:012} {status}, by an order from {address}");
+        Some((Rule::RootRecovery, message))
+    };
     let (rule, target) = match event.name.as_str() {
+        "PasswordRecoveryRequested" => {
+            return recovery(&format!(
+                "can be recovered from {} on",
+                event.facts.get(RECOVERY_DUE)?
+            ));
+        }
+        "PasswordRecoveryCompleted" => return recovery("was recovered"),
         "Quarantine" | "LiftQuarantine" => (Rule::Quarantine, event.resources.join(", ")),
         _ => (Rule::AdministratorChanged, event.facts.get(ADMINISTRATOR)?.clone()),
     };
@@ -271,6 +286,13 @@ mod tests {
                 raised(Rule::Quarantine, 1, |n, e| (e.name, e.error_code) = (name.into(), code(n))),
                 [5, 6]
             );
+        }
+        for name in ["PasswordRecoveryRequested", "PasswordRecoveryCompleted"] {
+            let recovers = |n, e: &mut Event| {
+                e.note(RECOVERY_DUE, "tomorrow");
+                (e.name, e.error_code) = (name.into(), code(n));
+            };
+            assert_eq!(raised(Rule::RootRecovery, 1, recovers), [5, 6]);
         }
         let changes = |n, e: &mut Event| {
             e.note(ADMINISTRATOR, "ada");

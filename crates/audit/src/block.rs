@@ -4,7 +4,11 @@ use bytes::Bytes;
 use prost::Message as _;
 use tidegate_authn::{NodeKey, merkle, verify_signature};
 
-use crate::{Event, Found, Index, alarms, codec, event::RESOURCES_MAX};
+use crate::{
+    Event, Found, Index, alarms,
+    codec::{self, BadBlock},
+    event::{EVENTS_PER_BLOCK, RESOURCES_MAX},
+};
 
 const PURPOSE: &str = "tidegate audit block v1";
 /// A block takes no more events once they have this many bytes.
@@ -99,11 +103,6 @@ crate::messages! {
     }
 }
 
-/// Bytes that no honest node has made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("a block of the audit trail can't be read")]
-pub struct BadBlock;
-
 /// A block with its decoded contents.
 #[derive(Clone, Debug)]
 pub struct Opened {
@@ -155,7 +154,7 @@ impl Unsealed {
 
 impl Block {
     /// Events of one block, and notes. A byte names an event's place.
-    pub const ITEMS_MAX: usize = 256;
+    pub const ITEMS_MAX: usize = EVENTS_PER_BLOCK;
 
     /// A block like this one with these contents, not signed yet.
     pub fn holding(&self, contents: Contents) -> Opened {

@@ -3,7 +3,10 @@
 use bytes::Bytes;
 use prost::Message;
 
-use crate::BadBlock;
+/// Malformed input, which a correct node never produces.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("a block of the audit trail can't be read")]
+pub struct BadBlock;
 
 /// Encodes and compresses a message. The first four bytes are its uncompressed size.
 pub(crate) fn compress(message: &impl Message) -> Bytes {

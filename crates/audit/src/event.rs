@@ -6,6 +6,8 @@ use bytes::Bytes;
 use prost::Message as _;
 use tidegate_authn::merkle;
 
+/// Events in one block. The index of an event in its block fits in a byte.
+pub(crate) const EVENTS_PER_BLOCK: usize = 256;
 /// Resources of one event, and permissions that it names.
 pub(crate) const RESOURCES_MAX: usize = 8;
 /// Bytes of an ARN, a user agent or an error message. `CloudTrail` cuts the last two there.
@@ -102,6 +104,8 @@ crate::messages! {
         tls: String = (string, tag = "23");
         /// The host that the client named.
         host: String = (string, tag = "24");
+        /// How the operation changes permissions. The alarm rules use it; records omit it.
+        permission_change: i32 = (enumeration = "PermissionChange", tag = "25");
     }
 }
 
@@ -156,6 +160,17 @@ pub fn resource_type(arn: &str) -> &'static str {
 pub(crate) fn short_name(arn: &str) -> &str {
     let start = arn.bytes().rposition(|byte| byte == b'/').map_or(0, |slash| slash + 1);
     arn.get(start..).unwrap_or_default()
+}
+
+/// How an operation changes the permissions of principals.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, prost::Enumeration)]
+pub enum PermissionChange {
+    /// Not at all.
+    None = 0,
+    /// It changes which policies apply to a user, group or role.
+    IdentityPolicies = 1,
+    /// It changes the document of a managed policy.
+    PolicyDocument = 2,
 }
 
 impl Event {

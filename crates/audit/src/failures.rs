@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use crate::{Block, Event, Identity};
+use crate::{Event, Identity, event::EVENTS_PER_BLOCK};
 
 /// Rows of a minute. With the one that counts the rest they fill one block.
-const ROWS_MAX: usize = Block::ITEMS_MAX - 1;
+const ROWS_MAX: usize = EVENTS_PER_BLOCK - 1;
 /// Made-up key ids get only this many rows, so that they can't crowd out tries of real keys.
 const MADE_UP_MAX: usize = ROWS_MAX / 2;
 /// Rows of one address, for real keys and for made-up ones each.
@@ -117,7 +117,7 @@ mod tests {
         fail("10.0.0.1", "AKIAREAL", Some(7));
         fail("10.0.0.1", "AKIAREAL", Some(7));
         let events = table.take(1);
-        assert!(events.len() <= Block::ITEMS_MAX && table.take(1).is_empty());
+        assert!(events.len() <= EVENTS_PER_BLOCK && table.take(1).is_empty());
         assert_eq!(
             events.iter().map(|e| e.facts["count"].parse::<u64>().unwrap()).sum::<u64>(),
             10_003

@@ -29,8 +29,9 @@ pub mod members;
 mod pending;
 mod record;
 
-pub use block::{BadBlock, Block, Contents, DigestNote, Kind, Name, Opened, SinkStatus, Unsealed};
-pub use event::{Check, Event, Identity, cut, resource_type, uuid};
+pub use block::{Block, Contents, DigestNote, Kind, Name, Opened, SinkStatus, Unsealed};
+pub use codec::BadBlock;
+pub use event::{Check, Event, Identity, PermissionChange, cut, resource_type, uuid};
 pub use failures::{Failure, Failures};
 pub use filter::{Attribute, Filter, Index, id_term};
 pub use pending::{Pending, PendingRow, PendingRows};

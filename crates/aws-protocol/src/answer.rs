@@ -9,7 +9,7 @@ use quick_xml::{
 use tidegate_policy::UnixMillis;
 
 use crate::{
-    Fields, AwsError, Service, Value,
+    AwsError, Fields, Service, Value,
     api::{Api, Kind, Operation, Shape},
 };
 
@@ -176,6 +176,18 @@ pub(crate) fn write(
     });
     event(&mut answer.xml, Event::End(BytesEnd::new(&name)));
     Ok(finished(answer.xml))
+}
+
+impl AwsError {
+    /// Encodes the error response as JSON.
+    pub fn body_json(&self, request_id: &str) -> String {
+        json::error(self, request_id)
+    }
+
+    /// Encodes the error response as XML, in the namespace of `service` if that is known.
+    pub fn body(&self, service: Option<Service>, request_id: &str) -> String {
+        error(self, service, request_id)
+    }
 }
 
 /// The body of a refusal.

@@ -133,6 +133,18 @@ impl Api {
         self.operations.values()
     }
 
+    /// Returns true if `path` leads from a structure through its members, skipping lists.
+    pub(crate) fn has_member(&self, shape: usize, path: &[&str]) -> bool {
+        let Some((name, rest)) = path.split_first() else { return true };
+        match self.shape(shape).map(|shape| &shape.kind) {
+            Some(Kind::List(item)) => self.has_member(*item, path),
+            Some(Kind::Structure(members)) => {
+                members.iter().any(|m| m.name == *name && self.has_member(m.shape, rest))
+            }
+            _ => false,
+        }
+    }
+
     pub(crate) fn shape(&self, index: usize) -> Option<&Shape> {
         self.shapes.get(index)
     }

@@ -9,8 +9,8 @@ use tidegate_policy::{UnixMillis, parse_date};
 
 use self::constraint::Violations;
 use crate::{
-    Code, Fields, Form, AwsError, Value,
-    api::{Api, Kind, Operation, Shape},
+    AwsError, Code, Fields, Form, Value,
+    api::{Api, Kind, Member, Operation, Shape},
 };
 
 /// Reads the input of an operation. What is not among its parameters is passed over, as AWS does.
@@ -25,6 +25,54 @@ pub(crate) fn read(api: &Api, operation: &Operation, form: &Form) -> Result<Fiel
     let fields = structure(api, shape, form, "", &mut violations)?;
     violations.finish()?;
     Ok(fields)
+}
+
+/// Checks input that was not read from a form against the same constraints as [`read`].
+pub(crate) fn validate(api: &Api, operation: &Operation, input: &Fields) -> Result<(), AwsError> {
+    let mut violations = Violations::of(&operation.name);
+    if let Some(Kind::Structure(members)) = operation.input.and_then(|i| Some(&api.shape(i)?.kind))
+    {
+        validate_members(api, members, input, "", &mut violations);
+    }
+    violations.finish()
+}
+
+fn validate_members(
+    api: &Api,
+    members: &[Member],
+    fields: &Fields,
+    path: &str,
+    violations: &mut Violations,
+) {
+    for member in members {
+        let path = below(path, &lower_first(&member.name));
+        match fields.get(&member.name) {
+            Some(value) => validate_value(api, member.shape, value, &path, violations),
+            None if member.required => violations.missing(&path),
+            None => {}
+        }
+    }
+}
+
+fn validate_value(api: &Api, shape: usize, value: &Value, path: &str, violations: &mut Violations) {
+    let Some(shape) = api.shape(shape) else { return };
+    match (&shape.kind, value) {
+        (Kind::Structure(members), Value::Structure(fields)) => {
+            validate_members(api, members, fields, path, violations);
+        }
+        (Kind::List(item), Value::List(items)) => {
+            for (n, value) in (1_usize..).zip(items) {
+                validate_value(api, *item, value, &format!("{path}.{n}.member"), violations);
+            }
+        }
+        (Kind::Map(_, item), Value::Map(entries)) => {
+            for (n, value) in (1_usize..).zip(entries.values()) {
+                validate_value(api, *item, value, &format!("{path}.{n}.value"), violations);
+            }
+        }
+        _ => {}
+    }
+    violations.check(shape, value, path);
 }
 
 /// `UserName` as AWS's messages write it: `userName`.

@@ -32,6 +32,9 @@ mod value;
 pub use answer::{AnswerError, percent_encoded};
 pub use api::{Api, DocumentedError, Operation, Service};
 pub use form::{DEPTH_MAX, FORM_BYTES_MAX, Form, FormError, PARAMETERS_MAX};
-pub use refusal::{Code, AwsError};
+pub use refusal::{AwsError, Code};
 pub use request::Asked;
 pub use value::{Fields, Value};
+
+/// The region that requests to global services, such as IAM, are signed for.
+pub const GLOBAL_REGION: &str = "us-east-1";

@@ -7,8 +7,6 @@ use std::sync::Arc;
 use tidegate_authn::AuthnError;
 use tidegate_service::{Denial, Reason, RejectionKind, ServiceError};
 
-use crate::Service;
-
 macro_rules! codes {
     ($($code:ident $name:literal $status:literal $sender:literal;)*) => {
         /// An error code of AWS.
@@ -106,16 +104,6 @@ impl AwsError {
     pub fn new(code: Code, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), denial: None }
     }
-
-    /// The body of the answer as JSON.
-    pub fn body_json(&self, request_id: &str) -> String {
-        crate::answer::json::error(self, request_id)
-    }
-
-    /// The body of the answer. `service` is whose namespace it has; unknown where the call did not say whom it meant.
-    pub fn body(&self, service: Option<Service>, request_id: &str) -> String {
-        crate::answer::error(self, service, request_id)
-    }
 }
 
 /// What AWS says of a signature that fits nothing, word for word: clients look for it.
@@ -211,6 +199,7 @@ impl From<AuthnError> for AwsError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::Service;
 
     #[test]
     fn the_table_is_that_of_the_service_models() {

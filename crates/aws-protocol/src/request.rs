@@ -1,7 +1,7 @@
 //! Which operation of which service a form asks for.
 
 use crate::{
-    Code, Fields, Form, FormError, AwsError, Service,
+    AwsError, Code, Fields, Form, FormError, Service,
     api::{Api, Operation},
     input,
 };
@@ -64,6 +64,24 @@ impl Asked {
         input::read(self.service.api(), self.operation, form)
     }
 
+    /// Validates input that came from another protocol. Its values must have the model's types.
+    ///
+    /// # Errors
+    /// `ValidationError`, with the same message as [`Self::input`].
+    pub fn validate(self, input: &Fields) -> Result<(), AwsError> {
+        input::validate(self.service.api(), self.operation, input)
+    }
+
+    /// Returns true if the input has a member at `path`, such as `["Tags", "Key"]`.
+    pub fn has_input_member(self, path: &[&str]) -> bool {
+        self.operation.input.is_some_and(|shape| self.service.api().has_member(shape, path))
+    }
+
+    /// Returns true if the output has a member at `path`, such as `["User", "Arn"]`.
+    pub fn has_output_member(self, path: &[&str]) -> bool {
+        self.operation.output.is_some_and(|shape| self.service.api().has_member(shape, path))
+    }
+
     /// The body of an answer.
     ///
     /// # Errors
@@ -112,5 +130,26 @@ mod tests {
         check("Action=GetFoo&Version=2010-05-08", Code::InvalidAction);
         check("Action=GetUser&Version=2011-06-15", Code::InvalidAction);
         check("Action=%zz", Code::MalformedQueryString);
+    }
+
+    #[test]
+    fn validate_reports_the_same_violations_as_a_form() {
+        let form = "Action=CreateUser&Version=2010-05-08&Path=x&Tags.member.1.Key=";
+        let form = Form::read(&[form]).unwrap();
+        let asked = Asked::read(&form, None).unwrap();
+        let tags: crate::Value = [Fields::new().with("Key", "")].into_iter().collect();
+        let input = Fields::new().with("Path", "x").with("Tags", tags);
+        let expected = asked.input(&form).unwrap_err().message;
+        assert_eq!(asked.validate(&input).unwrap_err().message, expected);
+        assert!(asked.validate(&Fields::new().with("UserName", "ada")).is_ok());
+    }
+
+    #[test]
+    fn responses_omit_extensions() {
+        let form = Form::read(&["Action=DeleteUser&Version=2010-05-08"]).unwrap();
+        let asked = Asked::read(&form, None).unwrap();
+        let output = Fields::new().with_extension("Etag", "7");
+        assert_eq!(asked.answer(&output, "id"), asked.answer(&Fields::new(), "id"));
+        assert_eq!(output.to_json(), Fields::new().to_json());
     }
 }

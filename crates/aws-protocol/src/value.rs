@@ -27,9 +27,16 @@ pub enum Value {
     Structure(Fields),
 }
 
-/// The members of a structure that are there.
+/// The members of a structure that are present.
+///
+/// A structure can also hold *extensions*: values that AWS's shape lacks but Tidegate's gRPC
+/// messages have. Only [`Self::extension`] returns them, so they never reach an AWS response, and
+/// an AWS request cannot set them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fields(BTreeMap<String, Value>);
+pub struct Fields {
+    members: BTreeMap<String, Value>,
+    extensions: Vec<(&'static str, Value)>,
+}
 
 impl Fields {
     /// A structure of which nothing is there.
@@ -39,12 +46,12 @@ impl Fields {
 
     /// A member.
     pub fn get(&self, name: &str) -> Option<&Value> {
-        self.0.get(name)
+        self.members.get(name)
     }
 
     /// The members, ordered by name.
     pub fn iter(&self) -> impl Iterator<Item = (&str, &Value)> {
-        self.0.iter().map(|(name, value)| (name.as_str(), value))
+        self.members.iter().map(|(name, value)| (name.as_str(), value))
     }
 
     /// A member that is a text; `None` where it is not there.
@@ -121,7 +128,19 @@ impl Fields {
 
     /// Sets a member.
     pub fn set(&mut self, name: &str, value: impl Into<Value>) {
-        self.0.insert(name.to_owned(), value.into());
+        self.members.insert(name.to_owned(), value.into());
+    }
+
+    /// Adds an extension, which replaces any earlier one of the same name.
+    #[must_use]
+    pub fn with_extension(mut self, name: &'static str, value: impl Into<Value>) -> Self {
+        self.extensions.push((name, value.into()));
+        self
+    }
+
+    /// Returns an extension.
+    pub fn extension(&self, name: &str) -> Option<&Value> {
+        self.extensions.iter().rfind(|(key, _)| *key == name).map(|(_, value)| value)
     }
 }
 

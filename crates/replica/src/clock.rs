@@ -2,7 +2,11 @@
 
 use core::cmp::{Ordering, Reverse};
 
-use crate::{Dot, GroupId, INCARNATIONS_MAX, Origin, lattice::Lattice};
+use crate::{Dot, GroupId, Origin, lattice::Lattice};
+
+/// Incarnations of one node that a clock holds. The writes of a lost store may still be on their way,
+/// so its successor does not displace it at once.
+pub const INCARNATIONS_MAX: usize = 4;
 
 /// For each origin the sequence up to which everything is there, without gaps. Joins form a lattice.
 ///

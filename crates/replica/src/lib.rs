@@ -100,15 +100,15 @@ mod set_hash;
 mod staleness;
 mod turns;
 
-pub use clock::Clock;
+pub use clock::{Clock, INCARNATIONS_MAX};
 pub use coverage::{Coverage, Scope};
 pub use digest::StateDigest;
 pub use id::{Dot, GroupId, NodeId, Origin, RegionName, RegionNameError};
 pub use machine::{
-    Alarm, Answer, CaughtUp, ConfirmId, Counters, INCARNATIONS_MAX, Lane, Member, MergeBatch,
-    MergeId, Output, Replaced, Replica, ReplicaConfig,
+    Alarm, Answer, CaughtUp, ConfirmId, Counters, Lane, MergeBatch, MergeId, Output, Replaced,
+    Replica, ReplicaConfig,
 };
-pub use members::Members;
+pub use members::{Member, Members};
 pub use message::{Continuation, DecodeError, Message};
 pub use propagation::PropagationEvent;
 pub use record::{Frame, Header, Proof, RangePage, Record, Records, Stamp};

@@ -20,14 +20,14 @@ use std::{
 
 use rand::{RngExt, SeedableRng, rngs::StdRng};
 
-pub use config::{Member, ReplicaConfig};
-pub use incarnations::INCARNATIONS_MAX;
+pub use config::ReplicaConfig;
 pub use output::{
     Alarm, Answer, CaughtUp, ConfirmId, Counters, Lane, MergeBatch, MergeId, Output, Replaced,
 };
 
 use crate::{
-    Clock, Dot, Frame, GroupId, Members, Message, NodeId, Origin, Record, Records, RegionName,
+    Clock, Dot, Frame, GroupId, Member, Members, Message, NodeId, Origin, Record, Records,
+    RegionName,
     catch_up::{Page, Pulls, Question},
     early::Early,
     liveness::Liveness,

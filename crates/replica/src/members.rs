@@ -2,7 +2,18 @@
 
 use std::collections::BTreeMap;
 
-use crate::{GroupId, Member, NodeId};
+use crate::{GroupId, NodeId, RegionName};
+
+/// A member of the cluster, as the directory has it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Member {
+    /// Its number.
+    pub node: NodeId,
+    /// Its region.
+    pub region: RegionName,
+    /// The groups that it votes in.
+    pub voter_of: Vec<GroupId>,
+}
 
 /// The members of a cluster, as the directory has them.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

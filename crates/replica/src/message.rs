@@ -3,7 +3,14 @@
 use bytes::Bytes;
 use prost::Message as _;
 
-use crate::{Clock, Frame, GroupId, Origin, Weight, catch_up::ANSWER_BYTES};
+use crate::{Clock, Frame, GroupId, Origin, Weight};
+
+/// Bytes of one page: small enough that nothing on its connection waits long behind it.
+pub(crate) const PAGE_BYTES: usize = 256 << 10;
+/// Pages that one question brings: with one, a catch-up would move a page a round trip.
+pub(crate) const PAGES_AT_ONCE: usize = 4;
+/// Bytes that one question brings.
+pub(crate) const ANSWER_BYTES: usize = PAGES_AT_ONCE * PAGE_BYTES;
 
 mod convert;
 pub(crate) mod wire;

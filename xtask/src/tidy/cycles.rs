@@ -23,19 +23,6 @@ pub(super) struct Exception {
 /// The cycles that are tolerated. Prefer moving a definition down to adding an entry.
 pub(super) const EXCEPTIONS: &[Exception] = &[
     Exception {
-        directory: "crates/audit",
-        modules: &["alarms", "block", "codec", "failures"],
-        justification: "`codec` returns `block`'s error type, and `failures` is sized by \
-            `Block`'s limit while `block` selects events for `alarms`; the error and the limit \
-            could move down",
-    },
-    Exception {
-        directory: "crates/aws-protocol",
-        modules: &["answer", "refusal"],
-        justification: "`AwsError` serializes itself with the XML writer that also takes it as \
-            an argument",
-    },
-    Exception {
         directory: "crates/consensus",
         modules: &["history", "log", "machine", "tail", "types", "wire"],
         justification: "openraft's type configuration names the state machine's snapshot type, \
@@ -100,24 +87,6 @@ pub(super) const EXCEPTIONS: &[Exception] = &[
         modules: &["compile", "index"],
         justification: "a compiled policy owns its index, whose candidates refer back to \
             compiled policies",
-    },
-    Exception {
-        directory: "crates/replica",
-        modules: &[
-            "catch_up",
-            "clock",
-            "coverage",
-            "liveness",
-            "machine",
-            "members",
-            "message",
-            "propagation",
-            "push",
-            "staleness",
-        ],
-        justification: "`Member` and `INCARNATIONS_MAX` are defined in `machine` but used by \
-            its parts, and `message` uses a size limit from `catch_up`; all three could move \
-            down",
     },
     Exception {
         directory: "crates/service",

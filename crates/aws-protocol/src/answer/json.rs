@@ -3,7 +3,7 @@
 use serde_json::{Map, Value as Json, json};
 use tidegate_policy::UnixMillis;
 
-use crate::{Fields, AwsError, Value, api::Operation};
+use crate::{AwsError, Fields, Value, api::Operation};
 
 /// A time as the protocol has it in JSON: seconds since the Unix epoch.
 fn seconds(time: UnixMillis) -> Json {

@@ -1,6 +1,6 @@
 //! The published constraints on values, and AWS's sentences about those that are broken.
 
-use crate::{Code, AwsError, Value, api::Shape};
+use crate::{AwsError, Code, Value, api::Shape};
 
 /// Characters of a value that an error shows.
 const SHOWN_MAX: usize = 1_024;

@@ -2,7 +2,7 @@
 
 use tidegate_authn::{OidcError, SamlError};
 
-use super::{Code, AwsError};
+use super::{AwsError, Code};
 
 impl From<OidcError> for AwsError {
     fn from(e: OidcError) -> Self {

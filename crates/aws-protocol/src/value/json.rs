@@ -45,7 +45,7 @@ impl Fields {
 
     fn of(members: &Map<String, Json>) -> Self {
         let member = |(name, json): (&String, &Json)| Some((name.clone(), Value::from_json(json)?));
-        Self(members.iter().filter_map(member).collect())
+        Self { members: members.iter().filter_map(member).collect(), extensions: Vec::new() }
     }
 }
 

@@ -7,9 +7,8 @@ use rand::RngExt;
 use super::{Answer, CaughtUp, Lane, Output, Replaced, Replica, merging::Incoming};
 use crate::{
     Clock, Continuation, Frame, Message, NodeId, Origin, Proof, Records,
-    catch_up::{
-        PAGE_BYTES, PAGES_AT_ONCE, PATIENCE, Page, Question, RETRIES, Silence, Staged, Step,
-    },
+    catch_up::{PATIENCE, Page, Question, RETRIES, Silence, Staged, Step},
+    message::{PAGE_BYTES, PAGES_AT_ONCE},
 };
 
 /// Pages of what groups write may not stand before what nodes write.

@@ -1,8 +1,8 @@
-//! What a machine is told at its start, and who belongs to its cluster.
+//! The configuration of a replica.
 
 use core::time::Duration;
 
-use crate::{GroupId, NodeId, RegionName};
+use crate::{NodeId, RegionName};
 
 /// How a machine behaves.
 #[derive(Clone, Debug)]
@@ -31,15 +31,4 @@ impl ReplicaConfig {
             probe_every: Duration::from_millis(100),
         }
     }
-}
-
-/// A member of the cluster, as the directory has it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Member {
-    /// Its number.
-    pub node: NodeId,
-    /// Its region.
-    pub region: RegionName,
-    /// The groups that it votes in.
-    pub voter_of: Vec<GroupId>,
 }

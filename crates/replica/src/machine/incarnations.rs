@@ -7,11 +7,8 @@ use core::time::Duration;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Alarm, Lane, Replica};
-use crate::{Clock, Dot, Frame, Message, NodeId, Origin};
+use crate::{Clock, Dot, Frame, INCARNATIONS_MAX, Message, NodeId, Origin};
 
-/// Incarnations of one node that a clock holds. The writes of a lost store may still be on their way,
-/// so its successor does not displace it at once.
-pub const INCARNATIONS_MAX: usize = 4;
 /// One node's successors displace an older incarnation no more often than this.
 const DISPLACE_EVERY: Duration = Duration::from_mins(1);
 
