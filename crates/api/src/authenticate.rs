@@ -1,200 +1,224 @@
-//! Lets only those in who proved who they are: the signature, its scope, its time, and the body that it covers.
+//! Establishes who sent a request: Signature Version 4, or a console session.
 
-use std::net::IpAddr;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::request::Parts;
-use tidegate_authn::{AuthnError, HttpRequest, Presented, Session};
-use tidegate_aws_protocol::{AwsError, Service};
-use tidegate_policy::Context;
-use tidegate_proto::peer::v1::{CarriedCall, Door};
-use tidegate_service::{Caller, ServiceError, authenticate, unknown_key};
+use tidegate_authn::{AuthnError, HttpRequest, Presented, UNSIGNED_PAYLOAD, payload_hash};
+use tidegate_aws_protocol::GLOBAL_REGION;
+use tidegate_cluster::Cluster;
+use tidegate_service::{Caller, Reason, ServiceError, authenticate};
 
-use crate::ops::cloudtrail;
-use crate::{condition_keys, forward};
-use tidegate_audit_log::log;
-use tidegate_cluster::cluster::Cluster;
-use tidegate_net::connection_limiter::Slot;
+use crate::{
+    error::ApiError,
+    forward::{self, signing_keys},
+    limits::{BODY_TIMEOUT, UNSIGNED_BODY_TIMEOUT},
+    operation::{Flag, Kind, Service},
+    request::{Payload, Protocol, RequestHead, header, joined_header},
+    state::Api,
+};
 
-/// The region of IAM, which in AWS is global.
-pub(crate) const GLOBAL: &str = "us-east-1";
+/// The header that names the operation in AWS's JSON protocol.
+pub const TARGET_HEADER: &str = "x-amz-target";
+/// AWS SDKs identify an API call with this header, and keep its value when they retry.
+const INVOCATION_ID_HEADER: &str = "amz-sdk-invocation-id";
+/// gRPC's message prefix: one byte of flags and four of length.
+const GRPC_PREFIX_BYTES: usize = 5;
 
-/// Reads the signature of a request and says whose service it names.
+/// A verified caller.
+#[derive(Debug)]
+pub(crate) struct Authenticated {
+    pub(crate) caller: Caller,
+    /// `None` for a console session.
+    pub(crate) signature: Option<Presented>,
+}
+
+/// Verifies a request's credentials. Returns `None` for an unsigned operation.
+///
+/// An AWS signature covers `body`. A gRPC signature covers only the body's hash, which
+/// [`read_grpc_body`] checks afterwards.
+pub(crate) async fn verify_head(
+    api: &Api,
+    head: &RequestHead,
+    body: &Bytes,
+    timeout: Duration,
+) -> Result<Option<Authenticated>, ApiError> {
+    if head.operation.has(Flag::Unsigned) {
+        return Ok(None);
+    }
+    if let Some(session) = &head.session {
+        let context = condition_keys(api, head, endpoint_region(&api.cluster, head));
+        let caller = Caller { context, ..session.clone() };
+        return Ok(Some(Authenticated { caller, signature: None }));
+    }
+    let (caller, signature) = verify_signature(api, head, body, timeout).await?;
+    Ok(Some(Authenticated { caller, signature: Some(signature) }))
+}
+
+/// Verifies a request's signature, and returns it with the caller.
 ///
 /// # Errors
-/// Those of [`Presented::read_http`] and of a scope that names another service or region.
-///
-/// `carrier`: the region of the node that brought the call; else it is this node's own.
-pub(super) fn scope(
-    cluster: &Cluster,
-    presented: &Presented,
-    carrier: Option<&str>,
-) -> Result<Service, AuthnError> {
-    let own = carrier.map_or_else(|| cluster.region.to_string(), str::to_owned);
-    let service =
-        if presented.service == Service::Sts.scope() { Service::Sts } else { Service::Iam };
-    // IAM is global, and so is one of the endpoints of STS: this address is both.
-    presented.check_scope(service.scope(), &[&own, GLOBAL])?;
-    Ok(service)
-}
-
-/// A request as it came, here or to the node that carried it here.
-#[derive(Clone, Copy)]
-pub(super) struct Came<'a> {
-    pub(super) parts: &'a Parts,
-    pub(super) body: &'a Bytes,
-    pub(super) address: IpAddr,
-    /// The place of its connection; `None`: another node brought it.
-    pub(super) place: Option<&'a Slot>,
-    /// The region of the node that carried it.
-    pub(super) carrier: Option<&'a str>,
-}
-
-impl Came<'_> {
-    /// Begins its audit record.
-    pub(super) fn record<'c>(&self, cluster: &'c Cluster, request_id: &str) -> log::Call<'c> {
-        log::Call::begin(
-            cluster,
-            self.parts,
-            Some(self.address),
-            self.carrier.unwrap_or(cluster.region.as_str()),
-            request_id,
-        )
-    }
-
-    /// The same, to be carried to a voter.
-    pub(super) fn kept(&self) -> CarriedCall {
-        forward::kept(Door::Aws, self.parts, self.body.clone(), Some(self.address))
-    }
-}
-
-/// What a use of a key is noted as: the service, in the form in which gRPC's paths name it.
-fn noted_as(service: Service) -> &'static str {
-    match service {
-        Service::Iam => "/tidegate.iam.v1",
-        Service::Sts => "/tidegate.sts.v1",
-    }
-}
-
-/// The value of a header; where it came more than once, the values joined by commas.
-pub(super) fn header(parts: &Parts, name: &str) -> Option<String> {
-    let authority = parts.uri.authority().map(http::uri::Authority::as_str);
-    if let ("host", Some(authority)) = (name, authority) {
-        return Some(authority.to_owned());
-    }
-    let values: Option<Vec<&str>> =
-        parts.headers.get_all(name).iter().map(|v| v.to_str().ok()).collect();
-    values.filter(|v| !v.is_empty()).map(|v| v.join(","))
-}
-
-/// The circumstances of a call at this door.
-pub(super) fn context(cluster: &Cluster, parts: &Parts, address: IpAddr, region: &str) -> Context {
-    circumstances(cluster, &|name| header(parts, name), Some(address), region)
-}
-
-/// The caller of a signed request, and the service that the signature names.
-pub(super) async fn caller(
-    cluster: &Cluster,
-    came: &Came<'_>,
-) -> Result<(Service, Caller), AwsError> {
-    let (service, _, mut caller) = known(cluster, came).await?;
-    log::call::identify(cluster, &mut caller)
-        .map_err(|e| AwsError::new(tidegate_aws_protocol::Code::Throttling, e.message))?;
-    let path = if cloudtrail::is_meant(came.parts) {
-        "/tidegate.cloudtrail.v1"
-    } else {
-        noted_as(service)
+/// AWS's authentication errors; `NotReady` if this node lacks the secret and reaches no voter.
+pub async fn verify_signature(
+    api: &Api,
+    head: &RequestHead,
+    body: &Bytes,
+    timeout: Duration,
+) -> Result<(Caller, Presented), ApiError> {
+    let (cluster, parts) = (&api.cluster, &head.parts);
+    let grpc_header = |name: &str| header(parts, name);
+    let aws_header = |name: &str| joined_header(parts, name);
+    let (signature, context) = match head.protocol {
+        Protocol::Aws => {
+            let signature = read_aws_signature(parts, body)?;
+            check_scope(cluster, head, &signature)?;
+            let context = condition_keys(api, head, &signature.region);
+            (signature, context)
+        }
+        Protocol::Grpc => {
+            let context = condition_keys(api, head, endpoint_region(cluster, head));
+            (Presented::read(&grpc_header)?, context)
+        }
+        Protocol::Browser => return Err(AuthnError::MissingAuthenticationToken.into()),
     };
-    cluster.uses.note(&caller, path, cluster.platform.wall());
-    Ok((service, caller))
+    let now = cluster.platform.wall();
+    let look_up = |context| {
+        let view = cluster.views.load();
+        authenticate(&view, &cluster.cluster_key, &api.signing_keys, &signature, now, context)
+    };
+    let (caller, key) = match look_up(context.clone()) {
+        // A read replica holds no secrets. Sessions need none.
+        Err(error) if error.reason == Reason::NotReady && signature.session_token.is_none() => {
+            let request = forward::encode_request(head, body.clone(), None);
+            Box::pin(signing_keys::fetch(api, &signature, request, timeout)).await?;
+            look_up(context)?
+        }
+        result => result?,
+    };
+    let now = cluster.platform.real_wall();
+    if head.protocol == Protocol::Aws {
+        signature.verify_http(&key.key, &as_signed(parts, body, &aws_header), now)?;
+    } else {
+        signature.verify(&key.key, parts.uri.path(), &grpc_header, now)?;
+    }
+    api.signing_keys.keep(key);
+    Ok((caller, signature))
 }
 
-/// A request as signatures cover it.
+/// Parses the signature of an AWS request without verifying it.
+pub fn read_aws_signature(parts: &Parts, body: &[u8]) -> Result<Presented, AuthnError> {
+    Presented::read_http(&as_signed(parts, body, &|name| joined_header(parts, name)))
+}
+
 fn as_signed<'a>(
     parts: &'a Parts,
     body: &'a [u8],
     header: &'a dyn Fn(&str) -> Option<String>,
 ) -> HttpRequest<'a> {
-    HttpRequest {
-        method: parts.method.as_str(),
-        path: parts.uri.path(),
-        query: parts.uri.query().unwrap_or_default(),
-        header,
-        body,
-    }
+    let (path, query) = (parts.uri.path(), parts.uri.query().unwrap_or_default());
+    HttpRequest { method: parts.method.as_str(), path, query, header, body }
 }
 
-/// Whom the header of a request names, before anything is proven.
-pub(super) enum Named {
-    /// An access key that there is: reason enough to wait for the body.
-    Key,
-    /// An access key that there is not.
-    Unknown(ServiceError),
-    Nobody,
+fn endpoint_region<'a>(cluster: &'a Cluster, head: &'a RequestHead) -> &'a str {
+    head.source.forwarded.as_ref().map_or(cluster.region.as_str(), |from| &from.region)
 }
 
-/// Whom a request names. `covers`: consistency tokens came along, and the key may arrive with what they cover.
-pub(super) fn named(cluster: &Cluster, parts: &Parts, covers: bool) -> Named {
-    let id = header(parts, "authorization").and_then(|text| {
-        let (_, credential) = text.split_once("Credential=")?;
-        credential.split('/').next().map(ToOwned::to_owned)
-    });
-    let Some(id) = id else { return Named::Nobody };
-    let view = cluster.views.load();
-    let state = view.directory.account_of_key(&id).and_then(|account| view.account(account).ok());
-    // Of a session there is no table, and its token says whether there is one.
-    let token = parts.headers.get("x-amz-security-token").and_then(|token| token.to_str().ok());
-    let begun =
-        |token| Session::open_issued(&cluster.cluster_key, token, cluster.platform.wall().0);
-    if state.is_some_and(|state| state.access_key(&id).is_some())
-        || token.is_some_and(|token| begun(token).is_ok())
-    {
-        return Named::Key;
-    }
-    // A node that is not ready says so, and not that a key is unknown.
-    if covers || cluster.check_ready().is_err() {
-        return Named::Nobody;
-    }
-    Named::Unknown(unknown_key(&id))
+/// IAM is a global service: its `aws:RequestedRegion` is always [`GLOBAL_REGION`].
+fn condition_keys(api: &Api, head: &RequestHead, region: &str) -> tidegate_policy::Context {
+    let is_global = head.operation.namespace == Service::Iam.name();
+    let region = if is_global { GLOBAL_REGION } else { region };
+    api.global_keys.for_request(&api.cluster, &head.parts, head.source.address, region)
 }
 
-/// The signature of a request, which is yet to be verified.
-pub(super) fn presented(came: &Came<'_>) -> Result<Presented, AuthnError> {
-    Presented::read_http(&as_signed(came.parts, came.body, &|name| header(came.parts, name)))
-}
-
-/// The signature of a request, verified, the service that it names, and who made it.
-pub(super) async fn known(
+/// Checks the service and region that an AWS request is signed for.
+fn check_scope(
     cluster: &Cluster,
-    came: &Came<'_>,
-) -> Result<(Service, Presented, Caller), AwsError> {
-    let Came { parts, body, address, carrier, .. } = *came;
-    let presented = presented(came)?;
-    let service = if cloudtrail::is_meant(parts) {
-        cloudtrail::check_scope(cluster, &presented)?;
-        // It is regional, as STS is.
-        Service::Sts
-    } else {
-        scope(cluster, &presented, carrier)?
-    };
-    let now = cluster.platform.wall();
-    // Whichever of its regions was signed for, a call of IAM has one.
-    let region = if service == Service::Iam { GLOBAL } else { &presented.region };
-    let context = context(cluster, parts, address, region);
-    let find = |context| {
-        let view = cluster.views.load();
-        authenticate(&view, &cluster.cluster_key, &cluster.signing_keys, &presented, now, context)
-    };
-    let (caller, key) = match find(context.clone()) {
-        Err(e) if forward::is_unverifiable(&presented, &e) => {
-            forward::ask_grant(cluster, &presented, came.kept()).await?;
-            find(context)?
+    head: &RequestHead,
+    signature: &Presented,
+) -> Result<(), AuthnError> {
+    let service = head.operation.service;
+    if service != Service::CloudTrail {
+        return signature
+            .check_scope(service.name(), &[endpoint_region(cluster, head), GLOBAL_REGION]);
+    }
+    if !signature.signs(TARGET_HEADER) {
+        return Err(AuthnError::IncompleteSignature("'X-Amz-Target' must be a 'SignedHeader'"));
+    }
+    // Any of the cluster's regions: `validate-logs` finds files by its client's region.
+    let view = cluster.views.load();
+    let regions: Vec<&str> =
+        view.directory.nodes().map(|node| &*node.region).chain([GLOBAL_REGION]).collect();
+    signature.check_scope(service.name(), &regions)
+}
+
+/// Buffers the body of a gRPC request and checks it against the signed hash. Only an unsigned
+/// stream is left as it is.
+pub(crate) async fn read_grpc_body(
+    api: &Api,
+    head: &RequestHead,
+    signature: Option<&Presented>,
+    payload: &mut Payload,
+) -> Result<(), ApiError> {
+    let signed_hash = signature.filter(|signature| signature.signs_payload());
+    if signature.is_some() && signed_hash.is_none() {
+        check_unsigned_payload(api, head)?;
+        if head.operation.has(Flag::StreamingInput) {
+            return Ok(());
         }
-        found => found?,
+    }
+    let body = match core::mem::replace(payload, Payload::Buffered(Bytes::new())) {
+        Payload::Buffered(body) => body,
+        Payload::Streaming(body) => {
+            let bytes_max = api.cluster.config.limits.message_bytes_max + GRPC_PREFIX_BYTES;
+            let timeout = if signature.is_some() { BODY_TIMEOUT } else { UNSIGNED_BODY_TIMEOUT };
+            api.limits.read_body(body, head.source.address, bytes_max, timeout).await?
+        }
     };
-    let lookup = |name: &str| header(parts, name);
-    let request = as_signed(parts, body, &lookup);
-    presented.verify_http(&key.key, &request, cluster.platform.real_wall())?;
-    cluster.signing_keys.keep(key);
-    Ok((service, presented, caller))
+    let message = body.get(GRPC_PREFIX_BYTES..).unwrap_or_default();
+    if signed_hash.is_some_and(|signature| signature.content_sha256 != payload_hash(message)) {
+        let message = "the message does not have the hash that was signed";
+        return Err(ServiceError::new(Reason::SignatureDoesNotMatch, message).into());
+    }
+    *payload = Payload::Buffered(body);
+    Ok(())
+}
+
+/// Only TLS protects an unsigned payload, and it does not protect it from a forwarding node.
+fn check_unsigned_payload(api: &Api, head: &RequestHead) -> Result<(), ServiceError> {
+    let message = if head.is_forwarded() {
+        format!("a forwarded request may not use {UNSIGNED_PAYLOAD}")
+    } else if head.operation.has(Flag::UnsignedPayload) && api.cluster.platform.tls() {
+        return Ok(());
+    } else {
+        format!(
+            "only authorization requests may use {UNSIGNED_PAYLOAD}, and only over TLS; \
+             sign the payload of this request"
+        )
+    };
+    Err(ServiceError::new(Reason::IncompleteSignature, message))
+}
+
+/// Returns a value that is the same for every delivery of one request and differs between
+/// requests, or `None` if there is none. Idempotency keys are derived from it.
+pub(crate) fn retry_key(
+    head: &RequestHead,
+    caller: &Caller,
+    signature: Option<&Presented>,
+    body: &[u8],
+) -> Option<String> {
+    let invocation = header(&head.parts, INVOCATION_ID_HEADER).filter(|id| !id.is_empty());
+    let identity = match (head.operation.kind, invocation) {
+        // An SDK signs each retry again, possibly with refreshed credentials.
+        (Kind::Write, Some(invocation)) => {
+            let (user_id, body) = (&caller.resolved.principal.user_id, payload_hash(body));
+            let target = head.parts.uri.path_and_query().map_or("", |target| target.as_str());
+            format!("{user_id}\0{invocation}\0{}\0{target}\0{body}", head.operation.name)
+        }
+        // A forwarding node resends the same signature, possibly to another voter.
+        (Kind::Write | Kind::Session, _) if head.is_forwarded() => {
+            format!("{}\0{}", signature?.signature_id(), invocation.unwrap_or_default())
+        }
+        _ => return None,
+    };
+    Some(payload_hash(identity.as_bytes()))
 }

@@ -1,306 +1,324 @@
-//! What both front doors do the same way, gRPC's and that of the AWS Query protocol: views, reads, changes and pages. A call is authorized
-//! here and nowhere else.
+//! The state of one request, and a handler's only route to account state.
+//!
+//! [`Context::read`], [`Context::commit`] and [`Context::authorize`] each check a permission before
+//! they return anything. Wider access, through [`Context::api`], fails until a check has passed,
+//! unless the operation's registry row says that it authorizes in its own way.
 
-mod circumstances;
-mod freshness;
-pub(crate) mod one_time;
-mod subject;
+mod authorize;
+mod commit;
+mod paging;
+mod resource;
 
-use std::sync::Arc;
+use std::{
+    sync::{Arc, OnceLock},
+    time::Duration,
+};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
-use tidegate_authn::{Mac, payload_hash};
-use tidegate_model::{
-    AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, check_command, check_documents,
-    check_reserved_tags, check_texts, command::ReplyBox, needs::needs,
-};
-use tidegate_policy::{AccountId, PrincipalKind};
-use tidegate_replica::{Clock, GroupId};
-use tidegate_service::{
-    Caller, Reason, ServiceError, View, check_needs, find_principals, makers_across,
-};
-use tracing::Instrument;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use parking_lot::Mutex;
+use tidegate_authn::ClusterKey;
+use tidegate_cluster::{Cluster, config::NodeConfig};
+use tidegate_net::platform::random_id;
+use tidegate_policy::{AccountId, UnixMillis};
+use tidegate_replica::{Clock, GroupId, NodeId};
+use tidegate_service::{Caller, Reason, ServiceError};
 
-pub(crate) use self::resource::Subject;
-use crate::forward;
-pub(crate) use crate::{
-    condition_keys::{Moment, circumstances, logged},
-    consistency::{
-        Consistency, Evidence, ReadView, covering, decision_id, everywhere, evidence, not_yet,
-        still, view, view_of,
-    },
-    ops::mfa_codes::{CodeError, use_code},
+pub use self::{
+    authorize::Authorized,
+    commit::{CommitResult, LogPosition, scoped_key},
+    resource::ResourceRef,
 };
-use tidegate_audit_log::log;
-use tidegate_cluster::cluster::Cluster;
-use tidegate_net::telemetry::trace;
+use crate::{
+    audit::AuditRecord,
+    consistency::{Consistency, ConsistencyMetadata, ReadView},
+    forward::{Target, must_forward},
+    limits::{Cancellation, Limits},
+    operation::{Flag, Kind, Operation},
+    request::RequestHead,
+    state::Api,
+};
 
-/// Items of a page that is asked for without a size.
-const PAGE_DEFAULT: u32 = 100;
-/// Most items of a page.
-const PAGE_MAX: u32 = 1_000;
+/// The length of a secret access key.
+const SECRET_LENGTH: usize = 40;
 
-fn invalid(message: impl Into<String>) -> ServiceError {
-    ServiceError::new(Reason::ValidationError, message)
+/// The options that a client can set on any request.
+#[derive(Clone, Debug, Default)]
+pub struct RequestOptions {
+    /// How recent reads must be.
+    pub consistency: Consistency,
+    /// Wait until this node serves the write even if a propagation model delays it.
+    pub read_your_writes: bool,
+    /// Makes a retried write take effect once; empty if the client sent none.
+    pub idempotency_key: String,
+    /// Validate and authorize a write without committing it.
+    pub dry_run: bool,
+    /// Apply a write only if the entity still has this etag; empty for an unconditional write.
+    pub etag: String,
 }
 
-/// A change that took effect, or, when it was only to be validated, would.
-pub(crate) struct Done {
-    /// The account before the change.
-    pub(crate) account: Arc<AccountState>,
-    /// What the change gave.
-    pub(crate) reply: ReplyBox,
-    /// Where the proposal stands: the group that has the account, and the index in its log; `None`: it was only validated.
-    pub(crate) place: Option<(GroupId, u64)>,
-    /// The id under which it is remembered.
-    pub(crate) request_id: String,
+/// One attempt at a request.
+#[derive(Debug)]
+pub struct Context {
+    api: Arc<Api>,
+    head: Arc<RequestHead>,
+    /// On the platform's monotonic clock.
+    deadline: Duration,
+    caller: OnceLock<Caller>,
+    cancellation: OnceLock<Cancellation>,
+    audit: AuditRecord,
+    state: Mutex<State>,
 }
 
-/// A request's own id, or where the caller gave none a fresh one: what is tried again within the
-/// call is then known for the same. Changes of a call that another node brought have ids that
-/// follow from its signature.
-pub(crate) fn request_id(cluster: &Cluster, given: String) -> String {
-    if !given.is_empty() {
-        return given;
+#[derive(Debug, Default)]
+struct State {
+    options: RequestOptions,
+    /// Identifies the request across retries and forwarding, if anything does.
+    retry_key: Option<String>,
+    /// The number of idempotency keys derived from `retry_key` so far.
+    derived_keys: u32,
+    is_authorized: bool,
+    /// True once a command may have reached a Raft log.
+    has_proposed: bool,
+    forward: Option<Target>,
+    /// The view and groups of the last read.
+    last_read: Option<(ReadView, Vec<GroupId>)>,
+    /// The positions of all commits.
+    committed: Clock,
+    /// The idempotency key and revision of the last [`Context::commit`].
+    last_commit: Option<(String, u64)>,
+    headers: HeaderMap,
+}
+
+impl Context {
+    /// Returns the operation's registry row.
+    pub fn operation(&self) -> &Operation {
+        &self.head.operation
     }
-    forward::change_id().unwrap_or_else(|| format!("drawn-{}", decision_id(cluster)))
-}
 
-/// The name under which a request is remembered in its account. Nobody uses up the ids of another
-/// principal; all sessions of a role are one.
-pub(crate) fn remembered_as(caller: &Caller, request_id: &str) -> String {
-    let (user_id, kind) = (&*caller.resolved.principal.user_id, caller.resolved.principal.kind);
-    // Of a federated user it begins with the account's number, as the root user's does.
-    let principal = match kind {
-        PrincipalKind::FederatedUser => user_id,
-        _ => user_id.split(':').next().unwrap_or_default(),
-    };
-    payload_hash(format!("request v1\0{principal}\0{request_id}").as_bytes())
-}
+    /// Returns the request's headers and source.
+    pub fn head(&self) -> &RequestHead {
+        &self.head
+    }
 
-/// Returns the provenance to record for the root user's key of a new account.
-pub(crate) fn makers(caller: &Caller, account: u64) -> Vec<String> {
-    makers_across(&caller.reference, &caller.resolved, account)
-}
+    /// Returns the authenticated caller.
+    ///
+    /// # Errors
+    /// `MissingAuthenticationToken` in an unsigned operation.
+    pub fn caller(&self) -> Result<&Caller, ServiceError> {
+        self.caller.get().ok_or_else(|| {
+            ServiceError::new(Reason::MissingAuthenticationToken, "the request is not signed")
+        })
+    }
 
-/// The caller, for services that ask about him.
-pub(crate) fn shown(cluster: &Cluster, caller: &Caller) -> Option<String> {
-    let mut nonce = [0; 12];
-    cluster.platform.entropy(&mut nonce);
-    tidegate_service::show(&caller.reference, &cluster.cluster_key, nonce)
-}
+    /// Returns the request's audit record.
+    pub fn audit(&self) -> &AuditRecord {
+        &self.audit
+    }
 
-/// The token of a position in a group's log, at which `account` was changed. Of an account that was moved it names the directory's position,
-/// too: whoever covers that looks for the account where it is.
-pub(crate) fn token_of(
-    cluster: &Cluster,
-    account: AccountId,
-    group: GroupId,
-    index: u64,
-) -> Result<String, ServiceError> {
-    let view = cluster.views.load();
-    let moved = view.directory.account(account).is_some_and(|placement| placement.epoch > 0);
-    let mut positions =
-        if moved { view.positions_of(&[GroupId::DIRECTORY]) } else { Clock::default() };
-    positions.advance(cluster.origin(group), index);
-    cluster.token(&view, positions).inspect(|token| log::call::note("token", token))
-}
+    /// Returns the request's options.
+    pub fn options(&self) -> RequestOptions {
+        self.state.lock().options.clone()
+    }
 
-/// One page of `items`, which come in order of their keys, and the token of the next.
-pub(crate) fn page<T>(
-    cluster: &Cluster,
-    operation: &str,
-    size: u32,
-    token: &str,
-    items: impl Iterator<Item = (String, T)>,
-) -> Result<(Vec<T>, String), ServiceError> {
-    let mac = Mac::new(&cluster.cluster_key, "page v1");
-    let after = if token.is_empty() {
-        None
-    } else {
-        let bad = || invalid("the page token was not made by this operation of this cluster");
-        let text = mac.read(token).ok().and_then(|p| String::from_utf8(p).ok()).ok_or_else(bad)?;
-        Some(
-            text.strip_prefix(operation)
-                .and_then(|t| t.strip_prefix('\0'))
-                .ok_or_else(bad)?
-                .to_owned(),
-        )
-    };
-    let size = match size {
-        0 => PAGE_DEFAULT,
-        1..=PAGE_MAX => size,
-        other => {
-            return Err(invalid(format!(
-                "a page of {other} items is not between 1 and {PAGE_MAX}"
-            )));
+    /// Changes the request's options. Codecs use it for options that are part of the message.
+    pub fn update_options(&self, update: impl FnOnce(&mut RequestOptions)) {
+        update(&mut self.state.lock().options);
+    }
+
+    /// Returns the time left until the request's deadline.
+    pub fn remaining(&self) -> Duration {
+        self.deadline.saturating_sub(self.api.cluster.platform.monotonic())
+    }
+
+    /// Returns true if the client of an expensive operation has disconnected.
+    pub fn is_cancelled(&self) -> bool {
+        self.cancellation.get().is_some_and(Cancellation::is_cancelled)
+    }
+
+    /// Returns the state that all requests share, including every account.
+    ///
+    /// # Errors
+    /// `Internal` if no permission check has passed yet and the registry row does not exempt the
+    /// operation.
+    pub fn api(&self) -> Result<&Arc<Api>, ServiceError> {
+        if !self.operation().has(Flag::CustomAuthorization) {
+            self.require_authorization()?;
         }
-    };
-    let mut rest = items.skip_while(|(key, _)| after.as_ref().is_some_and(|a| key <= a)).peekable();
-    let (mut page, mut last) = (Vec::new(), String::new());
-    while let Some((key, item)) = rest.next_if(|_| page.len() < size as usize) {
-        last = key;
-        page.push(item);
+        Ok(&self.api)
     }
-    let next = if rest.peek().is_some() {
-        // No key lies between the last one and that with a zero behind it.
-        let ended = |zeros| format!("{operation}\0{last}{}", "\0".repeat(zeros as usize));
-        mac.write_word(|zeros| ended(zeros).into_bytes())
-    } else {
-        String::new()
-    };
-    Ok((page, next))
-}
 
-/// Proof that the caller may do what he asks for. Secrets are opened, tries counted and costly work
-/// begun only by functions that take it.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Authorized(());
-
-/// Refuses unless the caller may bring this command to his account. Fields that need a secret or much
-/// work may still be empty: no permission depends on them.
-///
-/// # Errors
-/// `AccessDenied`, and those of a caller that is not good any more.
-pub(crate) fn may(
-    cluster: &Cluster,
-    caller: &Caller,
-    command: &Command,
-) -> Result<Authorized, ServiceError> {
-    authorized(cluster, &cluster.views.load(), caller, command).map(|(may, _)| may)
-}
-
-/// The same, with the caller as it goes into the log.
-fn authorized(
-    cluster: &Cluster,
-    view: &View,
-    caller: &Caller,
-    command: &Command,
-) -> Result<(Authorized, Caller), ServiceError> {
-    let caller = still(cluster, view, caller)?;
-    let state = Arc::clone(&caller.state);
-    check_command(&state, &caller.reference, &caller.resolved, command)?;
-    check_needs(&caller, &needs(command, &state))?;
-    check_reserved_tags(command)?;
-    check_texts(command)?;
-    check_documents(command)?;
-    Ok((Authorized(()), caller))
-}
-
-/// Brings a command of the caller into the group of its account.
-pub(crate) async fn mutate(
-    cluster: &Cluster,
-    caller: &Caller,
-    request_id: String,
-    validate_only: bool,
-    mut command: Command,
-) -> Result<Done, ServiceError> {
-    let view = cluster.views.load();
-    let account = view.account(caller.account)?;
-    // Refused here before it costs a write; what counts is the check at its own log index.
-    let (_may, caller) = authorized(cluster, &view, caller, &command)?;
-    find_principals(&view, caller.account, &mut command);
-    let request_id = self::request_id(cluster, request_id);
-    let span = tracing::info_span!("write", node = %cluster.me, group = %caller.group);
-    if request_id.len() > REQUEST_ID_BYTES_MAX {
-        let message = format!("The request id is longer than {REQUEST_ID_BYTES_MAX} bytes.");
-        return Err(invalid(message));
+    /// Returns the cluster, under the same condition as [`Self::api`].
+    pub fn cluster(&self) -> Result<&Arc<Cluster>, ServiceError> {
+        Ok(&self.api()?.cluster)
     }
-    let envelope = Envelope {
-        request_id: remembered_as(&caller, &request_id),
-        account: caller.account.as_u64(),
-        circumstances: logged(&caller),
-        caller: Some(caller.reference),
-        trace: trace::traceparent(&span).unwrap_or_default(),
-        command: Some(command),
-        ..Envelope::default()
-    };
-    if validate_only {
-        let mut state = view
-            .groups
-            .get(&view.group_of(caller.account)?.0)
-            .cloned()
-            .ok_or_else(|| invalid("the account's group is not here"))?;
-        let applied = state.apply(
-            // Behind every index, and with room for what an account that was moved adds.
-            u64::MAX / 2,
-            cluster.platform.wall().0,
-            &Envelope { request_id: String::new(), ..envelope },
-        );
-        let reply = applied.outcome.into_result()?;
-        return Ok(Done { account: Arc::clone(account), reply, place: None, request_id });
+
+    /// Returns the node's configuration.
+    pub fn config(&self) -> &NodeConfig {
+        &self.api.cluster.config
     }
-    // On the heap: reads share this function's callers.
-    let proposed = Box::pin(cluster.propose_for(caller.account, &envelope, cluster.patience()));
-    let proposed = proposed.instrument(span).await;
-    let (group, index, reply) = proposed.map_err(|e| told(e, &envelope, &request_id))?;
-    if Cluster::development(&view) {
-        cluster.propagation_delay.note(group, index, &caller.resolved.principal.arn);
+
+    /// Returns the node's limits and work queues.
+    pub fn limits(&self) -> &Limits {
+        &self.api.limits
     }
-    Ok(Done { account: Arc::clone(account), reply, place: Some((group, index)), request_id })
-}
 
-/// Brings a request of an operator into the log of the directory. Gives its index there, what it gave, and the id that the operator
-/// knows it by.
-pub(crate) async fn direct(
-    cluster: &Cluster,
-    caller: &Caller,
-    request_id: String,
-    command: Command,
-) -> Result<(u64, ReplyBox, String), ServiceError> {
-    let request_id = self::request_id(cluster, request_id);
-    let envelope = Envelope {
-        request_id: remembered_as(caller, &request_id),
-        caller: Some(caller.reference.clone()),
-        command: Some(command),
-        ..Envelope::default()
-    };
-    let proposed = cluster.propose(GroupId::DIRECTORY, &envelope, cluster.patience()).await;
-    let (index, reply) = proposed.map_err(|error| told(error, &envelope, &request_id))?;
-    Ok((index, reply, request_id))
-}
+    /// Returns the key that seals sessions and signs tokens.
+    pub fn cluster_key(&self) -> &ClusterKey {
+        &self.api.cluster.cluster_key
+    }
 
-/// The caller knows the id that he gave, not the one under which it is remembered.
-fn told(mut error: ServiceError, envelope: &Envelope, request_id: &str) -> ServiceError {
-    error.message = error.message.replace(&envelope.request_id, request_id);
-    error
-}
+    /// Returns this node's id.
+    pub fn node(&self) -> NodeId {
+        self.api.cluster.me
+    }
 
-/// The view that a read asks for, and the caller's account in it, if the caller may.
-pub(crate) async fn read(
-    cluster: &Cluster,
-    caller: &Caller,
-    fresh: &Consistency,
-    action: &str,
-    subject: Subject<'_>,
-) -> Result<(ReadView, Arc<AccountState>), ServiceError> {
-    let view = view_of(cluster, fresh, caller.account).await?;
-    let account = Arc::clone(view.account(caller.account)?);
-    let caller = still(cluster, &view, caller)?;
-    check_needs(&caller, &[subject.need(&account, action)])?;
-    Ok((view, account))
-}
+    /// Returns this node's region.
+    pub fn node_region(&self) -> &str {
+        self.api.cluster.region.as_str()
+    }
 
-/// The user that a call without a name means: the caller.
-pub(crate) fn own_name(caller: &Caller, name: &str) -> String {
-    if name.is_empty() {
-        caller.resolved.principal.username.as_deref().unwrap_or_default().to_owned()
-    } else {
-        name.to_owned()
+    /// Returns the region of the endpoint that the client called, which differs from this node's
+    /// if the request was forwarded.
+    pub fn endpoint_region(&self) -> &str {
+        let forwarded = self.head.source.forwarded.as_ref();
+        forwarded.map_or(self.node_region(), |forwarded| &forwarded.region)
+    }
+
+    /// Returns the request's condition keys, with `region` as `aws:RequestedRegion`.
+    pub fn condition_keys(&self, region: &str) -> tidegate_policy::Context {
+        let RequestHead { parts, source, .. } = &*self.head;
+        self.api.global_keys.for_request(&self.api.cluster, parts, source.address, region)
+    }
+
+    /// Returns the cluster's wall-clock time.
+    pub fn now(&self) -> UnixMillis {
+        self.api.cluster.platform.wall()
+    }
+
+    /// Returns the monotonic time.
+    pub fn monotonic(&self) -> Duration {
+        self.api.cluster.platform.monotonic()
+    }
+
+    /// Fills `bytes` from the platform's random source.
+    pub fn fill_random(&self, bytes: &mut [u8]) {
+        self.api.cluster.platform.entropy(bytes);
+    }
+
+    /// Returns 128 random bits.
+    pub fn random_id(&self) -> [u8; 16] {
+        random_id(self.api.cluster.platform.as_ref())
+    }
+
+    /// Encrypts a secret for storage. `owner` is the id or ARN that it belongs to.
+    pub fn seal_secret(&self, owner: &str, secret: &[u8]) -> Result<Vec<u8>, ServiceError> {
+        self.api.cluster.seal_secret(owner, secret)
+    }
+
+    /// Generates a secret access key, and returns it in plain text and sealed for `key_id`.
+    pub fn generate_secret(&self, key_id: &str) -> Result<(String, Vec<u8>), ServiceError> {
+        let mut random = [0; SECRET_LENGTH * 3 / 4];
+        self.fill_random(&mut random);
+        let secret = STANDARD.encode(random);
+        let sealed = self.seal_secret(key_id, secret.as_bytes())?;
+        Ok((secret, sealed))
+    }
+
+    /// Decrypts a stored secret. A node that lacks the key forwards the request to a voter.
+    ///
+    /// # Errors
+    /// As for [`Self::api`] and [`Self::forward_to`].
+    pub fn open_secret(
+        &self,
+        account: AccountId,
+        owner: &str,
+        sealed: &[u8],
+    ) -> Result<Vec<u8>, ServiceError> {
+        let cluster = self.cluster()?;
+        cluster.cluster_key.open_secret(owner, sealed).map_err(|error| {
+            if error.is_unknown_key() {
+                self.forward_to(cluster.views.load().group_of(account).unwrap_or(GroupId::DIRECTORY))
+            } else {
+                ServiceError::new(Reason::Internal, error.to_string())
+            }
+        })
+    }
+
+    /// Asks the pipeline to forward the request to a voter of `group`. The handler should return
+    /// the error; whatever it returns is discarded.
+    pub fn forward_to(&self, group: GroupId) -> ServiceError {
+        self.state.lock().forward = Some(Target { group, is_optional: false });
+        must_forward()
+    }
+
+    /// Asks the pipeline to replace the handler's response with that of a voter of `group`, if one
+    /// can be reached.
+    pub fn prefer_voter(&self, group: GroupId) {
+        self.state.lock().forward = Some(Target { group, is_optional: true });
+    }
+
+    /// Adds a header to the response. An invalid value is omitted.
+    pub fn set_header(&self, name: HeaderName, value: &str) {
+        if let Ok(value) = HeaderValue::from_str(value) {
+            self.state.lock().headers.insert(name, value);
+        }
+    }
+
+    /// Returns the consistency metadata of the response, and adds it to the audit record. For a
+    /// write it covers the commits, otherwise the last read. `None` if there was neither.
+    pub fn metadata(&self) -> Result<Option<ConsistencyMetadata>, ServiceError> {
+        let token = match self.operation().kind {
+            Kind::Write => self.commit_token()?,
+            Kind::Read | Kind::Session | Kind::Decision => None,
+        };
+        let last_read = self.state.lock().last_read.clone();
+        let metadata = match (token, last_read) {
+            (Some(token), _) => {
+                let decision_id = hex::encode(self.random_id());
+                ConsistencyMetadata { token, staleness: None, decision_id }
+            }
+            (None, Some((view, groups))) => view.metadata(&self.api.cluster, &groups)?,
+            (None, None) => return Ok(None),
+        };
+        self.audit.note("decisionId", &metadata.decision_id);
+        self.audit.note("token", &metadata.token);
+        Ok(Some(metadata))
     }
 }
 
-/// Sixteen random bytes.
-pub(crate) fn draw(cluster: &Cluster) -> [u8; 16] {
-    let mut bytes = [0; 16];
-    cluster.platform.entropy(&mut bytes);
-    bytes
-}
+/// The pipeline's side of a context.
+impl Context {
+    pub(crate) fn new(api: &Arc<Api>, head: &Arc<RequestHead>, deadline: Duration) -> Self {
+        Self {
+            audit: AuditRecord::begin(api, head),
+            api: Arc::clone(api),
+            head: Arc::clone(head),
+            deadline,
+            caller: OnceLock::new(),
+            cancellation: OnceLock::new(),
+            state: Mutex::default(),
+        }
+    }
 
-/// A fresh secret of forty letters, and the same sealed for its key.
-pub(crate) fn secret(cluster: &Cluster, key_id: &str) -> Result<(String, Vec<u8>), ServiceError> {
-    let mut secret = STANDARD.encode([draw(cluster), draw(cluster), draw(cluster)].concat());
-    secret.truncate(40);
-    let sealed = cluster.seal_secret(key_id, secret.as_bytes())?;
-    Ok((secret, sealed))
+    pub(crate) fn set_caller(&self, caller: Caller, retry_key: Option<String>) -> &Caller {
+        self.state.lock().retry_key = retry_key;
+        self.caller.get_or_init(|| caller)
+    }
+
+    pub(crate) fn set_cancellation(&self, cancellation: Cancellation) {
+        self.cancellation.get_or_init(|| cancellation);
+    }
+
+    pub(crate) fn forward_target(&self) -> Option<Target> {
+        self.state.lock().forward
+    }
+
+    pub(crate) fn has_proposed(&self) -> bool {
+        self.state.lock().has_proposed
+    }
+
+    pub(crate) fn take_headers(&self) -> HeaderMap {
+        core::mem::take(&mut self.state.lock().headers)
+    }
 }

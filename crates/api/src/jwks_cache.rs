@@ -1,11 +1,7 @@
-//! The keys of identity providers: fetched over the network within bounds, kept, and asked for again when a token names one that is new.
+//! Fetches and caches the public keys of OIDC providers.
 //!
-//! Which of these is due is decided by [`KeyShelf`] over times alone; here it is done. A provider is fetched for each account by itself, since
-//! an account's thumbprints say whom it trusts to be the provider.
-
-mod address;
-mod fetch;
-mod trust;
+//! [`KeyShelf`] decides when to fetch; this module does the I/O. Keys are cached per account,
+//! because each account's thumbprints determine which certificates it trusts.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -14,11 +10,11 @@ use tidegate_authn::{Discovery, JwkSet, Jws, KeyShelf, KeyStep, KeyTimes};
 use tokio::sync::Semaphore;
 
 use tidegate_cluster::config;
-pub(crate) use tidegate_net::egress::{
-    address::is_loopback,
-    fetch::{FetchError, Fetcher, Post},
+use tidegate_net::{
+    egress::{FetchError, Fetcher, Post},
+    fair_limiter::FairLimiter,
+    platform::Platform,
 };
-use tidegate_net::{fair_limiter::FairLimiter, platform::Platform};
 
 /// Providers of accounts whose keys a node keeps. Past it the one goes that was of use longest ago.
 const ISSUERS_MAX: usize = 4_096;
@@ -58,9 +54,9 @@ impl Default for Issuer {
     }
 }
 
-/// All providers that tokens came from.
+/// The cached keys of all providers.
 #[derive(Debug)]
-pub(crate) struct JwksCache {
+pub struct JwksCache {
     fetcher: Arc<Fetcher>,
     times: KeyTimes,
     platform: Arc<dyn Platform>,
@@ -73,7 +69,7 @@ pub(crate) struct JwksCache {
 }
 
 impl JwksCache {
-    /// None is known yet.
+    /// Creates an empty cache.
     pub(crate) fn new(
         settings: &config::Federation,
         platform: Arc<dyn Platform>,
@@ -84,7 +80,11 @@ impl JwksCache {
             retry: Duration::from_millis(settings.keys_retry_ms),
         };
         let places = Semaphore::new(WAITING_MAX.1);
-        let fetcher = Arc::new(Fetcher::new(settings, Arc::clone(&platform))?);
+        let fetcher = Arc::new(Fetcher::trusting(
+            settings.ca.as_deref(),
+            settings.private_providers,
+            Arc::clone(&platform),
+        )?);
         Ok(Self {
             fetcher,
             times,
@@ -122,7 +122,7 @@ impl JwksCache {
 
     /// The keys with which a token of `issuer` may be signed, for an account that trusts the provider's certificates by `thumbprints`, too.
     /// `development`: a provider on this machine may be asked without TLS.
-    pub(crate) async fn keys(
+    pub async fn keys(
         &self,
         account: u64,
         issuer: &str,
@@ -173,7 +173,7 @@ impl JwksCache {
     }
 
     /// Sends one request to a provider for a sign-in.
-    pub(crate) async fn ask(
+    pub async fn ask(
         &self,
         account: u64,
         url: &str,

@@ -1,14 +1,36 @@
-//! TODO
+//! The request pipeline, the registry of operations and their handlers.
+//!
+//! A front end decodes a request's operation and calls [`pipeline::run`], which authenticates,
+//! limits, executes, forwards and audits it according to the operation's row in the [`registry`].
+//! The handler, in [`ops`], receives a [`Context`] and reaches account state through it.
+//!
+//! Invariants:
+//! - A request succeeds only after a permission check has passed, unless its row says otherwise.
+//! - A change and its audit record commit in the same Raft log entry.
+//! - A node serves every write that it has acknowledged, unless a propagation model delays it.
+//! - Expensive operations never run on the serving threads.
+//! - Nothing depends on an operation's name, and no request state is implicit.
 
 pub mod audit;
 pub mod authenticate;
 pub mod condition_keys;
 pub mod consistency;
 pub mod context;
+pub mod decide;
+mod error;
 pub mod forward;
 pub mod jwks_cache;
 pub mod limits;
+mod operation;
 pub mod ops;
 pub mod passwords;
+pub mod pipeline;
 pub mod registry;
+pub mod request;
+mod state;
 pub mod usage;
+
+pub use context::Context;
+pub use error::ApiError;
+pub use operation::{Flag, Kind, Operation, Queue, Service};
+pub use state::Api;

@@ -1,96 +1,91 @@
-//! Hashes and compares passwords for callers who are known, at every door.
+//! Hashes and verifies the passwords of authenticated callers, for every front end.
 
 use tidegate_authn::{Secret, hash_password, verify_password};
 use tidegate_model::AccountState;
+use tidegate_net::blocking;
 use tidegate_service::{Reason, ServiceError};
 
-use crate::context::draw;
-use tidegate_cluster::cluster::Cluster;
-use tidegate_frontend::sign_in::internal;
+use crate::context::Context;
 
-/// Runs slow work on a thread of its own. The simulator, which has no TLS, has no threads either.
-pub(super) async fn blocking<T: Send + 'static>(
-    has_threads: bool,
-    work: impl FnOnce() -> T + Send + 'static,
-) -> Result<T, ServiceError> {
-    if has_threads { tokio::task::spawn_blocking(work).await.map_err(internal) } else { Ok(work()) }
+fn internal(error: impl core::fmt::Display) -> ServiceError {
+    ServiceError::new(Reason::Internal, error.to_string())
 }
 
-async fn in_turn<T: Send + 'static>(
-    cluster: &Cluster,
+/// Runs `work` on a blocking thread once the account has a permit.
+async fn queued<T: Send + 'static>(
+    cx: &Context,
     account: &AccountState,
     password: &str,
     work: impl FnOnce(&Secret) -> T + Send + 'static,
 ) -> Result<T, ServiceError> {
-    let password = Secret::new(password.to_owned());
-    let turn = cluster.heavy.hashes.of(account.id().as_u64()).await;
-    blocking(cluster.platform.tls(), move || {
-        let _turn = turn;
+    let (platform, password) = (&cx.cluster()?.platform, Secret::new(password.to_owned()));
+    let permit = cx.limits().password_hashes.of(account.id().as_u64()).await;
+    let job = blocking::run(platform.as_ref(), move || {
+        let _permit = permit;
         work(&password)
-    })
-    .await
+    });
+    job.await.map_err(internal)
 }
 
-/// True if the password is one of the user's last `count`.
-pub(crate) async fn is_recent(
-    cluster: &Cluster,
+/// Returns true if `password` is one of the user's last `count` passwords.
+pub async fn is_recent(
+    cx: &Context,
     account: &AccountState,
     user: &str,
     password: &str,
     count: usize,
 ) -> Result<bool, ServiceError> {
-    let hashes = account
-        .password(user)
-        .into_iter()
-        .flat_map(|login| core::iter::once(&login.hash).chain(&login.previous));
+    let login = account.password(user).into_iter();
+    let hashes = login.flat_map(|login| core::iter::once(&login.hash).chain(&login.previous));
     let hashes: Vec<String> = hashes.take(count).cloned().collect();
-    in_turn(cluster, account, password, move |password| {
+    queued(cx, account, password, move |password| {
         hashes.iter().any(|hash| verify_password(password, hash).is_ok())
     })
     .await
 }
 
-/// Checks a caller's present password. Gives `None` after too many wrong ones.
-pub(crate) async fn is_present(
-    cluster: &Cluster,
+/// Verifies the user's current password. Returns `None` after too many failed attempts.
+pub async fn is_current(
+    cx: &Context,
     account: &AccountState,
     user: &str,
     password: &str,
 ) -> Result<Option<bool>, ServiceError> {
-    let guessed = format!("password of {}", user.to_ascii_lowercase());
-    if !cluster.attempts.take(account.id(), &guessed, cluster.platform.monotonic()) {
+    let (attempts, secret) =
+        (&cx.limits().attempts, format!("password of {}", user.to_ascii_lowercase()));
+    if !attempts.take(account.id(), &secret, cx.monotonic()) {
         return Ok(None);
     }
-    let is_right = is_recent(cluster, account, user, password, 1).await?;
-    if is_right {
-        cluster.attempts.right(account.id(), &guessed);
+    let is_correct = is_recent(cx, account, user, password, 1).await?;
+    if is_correct {
+        attempts.right(account.id(), &secret);
     }
-    Ok(Some(is_right))
+    Ok(Some(is_correct))
 }
 
 /// Hashes a user's new password.
 ///
 /// # Errors
-/// `PasswordPolicyViolation`: the account's rules refuse it, or it is one of her last `remembered`.
-pub(crate) async fn hash(
-    cluster: &Cluster,
+/// `PasswordPolicyViolation` if it violates the account's password policy or is one of the user's
+/// last `remembered` passwords.
+pub async fn hash(
+    cx: &Context,
     account: &AccountState,
     user: &str,
     password: &str,
     remembered: usize,
 ) -> Result<String, ServiceError> {
-    let refuse = |why| Err(ServiceError::new(Reason::PasswordPolicyViolation, why));
-    if let Some(why) = account.password_violation(user, password) {
-        return refuse(why);
+    let reject = |message| Err(ServiceError::new(Reason::PasswordPolicyViolation, message));
+    if let Some(violation) = account.password_violation(user, password) {
+        return reject(violation);
     }
-    if remembered > 0 && is_recent(cluster, account, user, password, remembered).await? {
-        return refuse(match remembered {
+    if remembered > 0 && is_recent(cx, account, user, password, remembered).await? {
+        return reject(match remembered {
             1 => "Password can't be the same as before".to_owned(),
             _ => format!("Password can't be one of the last {remembered} passwords"),
         });
     }
-    let salt = draw(cluster);
-    in_turn(cluster, account, password, move |password| hash_password(password, &salt))
-        .await?
-        .map_err(internal)
+    let salt = cx.random_id();
+    let hashed = queued(cx, account, password, move |password| hash_password(password, &salt));
+    hashed.await?.map_err(internal)
 }

@@ -1,9 +1,13 @@
-//! When access keys and roles were used last: noted as calls come in, written at most once a minute for each.
+//! Last-used data for access keys, roles and services: collected in memory from requests, and
+//! written to the node-local log once a minute.
+
+mod accesses;
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use parking_lot::Mutex;
 use prost::Message as _;
+use tidegate_cluster::Cluster;
 use tidegate_model::{
     command::caller_kind,
     region::{LastUsed, RegionKey},
@@ -11,8 +15,7 @@ use tidegate_model::{
 use tidegate_policy::UnixMillis;
 use tidegate_service::Caller;
 
-use self::accesses::Accesses;
-use tidegate_cluster::cluster::Cluster;
+pub use self::accesses::Accesses;
 
 /// How often what was noted is written.
 const WRITE_EVERY: Duration = Duration::from_mins(1);
@@ -28,23 +31,18 @@ struct Use {
     service: String,
 }
 
-/// What was used since it was written down last.
+/// The uses since the last write.
 #[derive(Debug, Default)]
-pub(crate) struct Usage {
+pub struct Usage {
     /// By access key or role.
     cells: Mutex<BTreeMap<String, Use>>,
-    /// Which services, by whom.
-    pub(crate) accesses: Accesses,
-}
-
-/// `iam` of `/tidegate.iam.v1.IamService/CreateUser`.
-fn service(path: &str) -> &str {
-    path.strip_prefix("/tidegate.").and_then(|rest| rest.split('.').next()).unwrap_or("tidegate")
+    /// The services and actions that each principal used.
+    pub accesses: Accesses,
 }
 
 impl Usage {
-    /// Notes a call of a caller who proved who he is.
-    pub(crate) fn note(&self, caller: &Caller, path: &str, now: UnixMillis) {
+    /// Notes that an authenticated caller used its access key or role with `service`.
+    pub(crate) fn note_credentials(&self, caller: &Caller, service: &str, now: UnixMillis) {
         let reference = &caller.reference;
         if matches!(reference.kind, caller_kind::USER_SESSION | caller_kind::FEDERATED_SESSION) {
             // Last uses are those of access keys and roles; a key that lasts some hours is neither.
@@ -59,11 +57,11 @@ impl Usage {
             Some(last) if last.minute >= minute => {}
             Some(last) => {
                 last.minute = minute;
-                service(path).clone_into(&mut last.service);
+                service.clone_into(&mut last.service);
             }
             None if full => {}
             None => {
-                let (account, service) = (reference.account, service(path).to_owned());
+                let (account, service) = (reference.account, service.to_owned());
                 uses.insert(cell.clone(), Use { account, minute, service });
             }
         }
@@ -74,8 +72,8 @@ impl Usage {
     }
 }
 
-/// Writes what was noted, as long as the node lives. What was noted since the last write is lost when it is killed.
-pub(crate) async fn run(cluster: Arc<Cluster>) {
+/// Writes the collected data until the node stops. A crash loses at most one interval.
+pub async fn run(cluster: Arc<Cluster>, usage: Arc<Usage>) {
     loop {
         tokio::time::sleep(WRITE_EVERY).await;
         if cluster.check_ready().is_err() {
@@ -94,25 +92,13 @@ pub(crate) async fn run(cluster: Arc<Cluster>) {
             let key = RegionKey::LastUsed(used.account, cell);
             (minute > known).then(|| (key, value.encode_to_vec().into()))
         };
-        let mut writes: Vec<_> = cluster.uses.take().into_iter().filter_map(write).collect();
-        writes.extend(cluster.uses.accesses.take(&view, &cluster.region.to_string()));
+        let mut writes: Vec<_> = usage.take().into_iter().filter_map(write).collect();
+        writes.extend(usage.accesses.take(&view, &cluster.region.to_string()));
         for part in writes.chunks(AT_ONCE) {
             if let Err(error) = cluster.local_log.append(part.to_vec()).await {
                 tracing::warn!(%error, "last uses were not written down");
                 break;
             }
         }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_service_is_the_area_of_the_call() {
-        assert_eq!(service("/tidegate.iam.v1.IamService/CreateUser"), "iam");
-        assert_eq!(service("/tidegate.decision.v1.DecisionService/Authorize"), "decision");
-        assert_eq!(service("/else"), "tidegate");
     }
 }

@@ -128,20 +128,20 @@ impl Backlog {
         self.principals.full_at.retain(|_, at| *at / 1_000 > now);
     }
 
-    fn keep(&mut self, event: Vec<u8>) {
+    /// Adds an encoded event without charging a budget.
+    pub(crate) fn keep(&mut self, event: Vec<u8>) {
         self.bytes += event.len() + INDEX_BYTES;
         self.events.push(event);
     }
 
-    /// Adds the event of a sign-in attempt. Returns `false` if there is no room for it.
-    pub(crate) fn push_try(&mut self, event: &Event, is_counted: bool) -> bool {
+    /// Charges the event of a sign-in attempt to its budget. Returns `false` if there is no room.
+    pub(crate) fn reserve_sign_in(&mut self, event: &Event, is_counted: bool) -> bool {
         let (owner, bytes) = (if is_counted { event.account } else { 0 }, event.encoded_len());
         let has_room = self.bytes < CROWDED_BYTES / 2
             && !self.is_low
             && self.sign_ins.has_room(owner, event.time);
         if has_room {
             self.sign_ins.spend(owner, bytes, event.time);
-            self.keep(event.encode_to_vec());
         }
         has_room
     }

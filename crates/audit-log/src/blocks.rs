@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use tidegate_archive::{Archive, ArchiveError};
 use tidegate_audit::{
     Attribute, Block, Contents, Event, Filter, Kind, Opened, Unsealed,
-    alarms::{NEW_NETWORK, QUIET, network},
+    alarms::{Alarm, NEW_NETWORK, QUIET, Rule, network},
 };
 use tidegate_cluster::Cluster;
 use tidegate_policy::AccountId;
@@ -59,6 +59,10 @@ pub(crate) fn prepare(log: &AuditLog, events: impl Iterator<Item = Event>) -> Un
         for event in core::iter::once(event).chain(copy) {
             all.push(&event);
             for alarm in log.watch.lock().observe(&event, true, now) {
+                // The operator holds the recovery key, and must learn of every use of it.
+                if alarm.rule == Rule::RootRecovery && alarm.account != log.operator() {
+                    log.raise(Alarm { account: log.operator(), ..alarm.clone() });
+                }
                 log.raise(alarm);
             }
         }

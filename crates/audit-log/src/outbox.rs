@@ -112,7 +112,7 @@ impl Destination for AuditLog {
             }
             // The serving node saw the account only before the change.
             let after = account.and_then(|id| view.account(id).ok());
-            if let Some(after) = after.filter(|_| administrator::changes_policies(&event)) {
+            if let Some(after) = after {
                 administrator::note_administrator(&mut event, after);
             }
             missing.push((Kind::Recovered, event));

@@ -39,9 +39,22 @@ impl AuditLog {
     /// have separate budgets, so they never throttle an account; beyond the budget they are only
     /// counted. `is_bounded` is true if a lockout limits the number of such events.
     pub fn append_unauthenticated(&self, event: &Event, is_bounded: bool) {
-        if !self.backlog.lock().push_try(event, is_bounded) {
+        if self.reserve_unauthenticated(event, is_bounded) {
+            self.append_reserved(event);
+        } else {
             self.count_failure(&event.address, "", Code::AccessDenied);
         }
+    }
+
+    /// Charges an event like [`Self::append_unauthenticated`], without queuing it yet. Returns
+    /// `false` if the budget has no room.
+    pub fn reserve_unauthenticated(&self, event: &Event, is_bounded: bool) -> bool {
+        self.backlog.lock().reserve_sign_in(event, is_bounded)
+    }
+
+    /// Queues an event that [`Self::reserve_unauthenticated`] has accepted.
+    pub fn append_reserved(&self, event: &Event) {
+        self.backlog.lock().keep(event.encode_to_vec());
     }
 
     /// Counts a request that failed before its caller was known. The counts are written as one

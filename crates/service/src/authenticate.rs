@@ -9,10 +9,10 @@ use tidegate_authn::{
 use tidegate_model::{
     AccountState, CallerRef, Need, Resolved, Subject, command::caller_kind, record::Tag,
 };
-use tidegate_policy::{AccountId, Arn, Context, Decision, Organization, UnixMillis};
+use tidegate_policy::{AccountId, Arn, Context, Organization, UnixMillis};
 use tidegate_replica::GroupId;
 
-use crate::{Denial, Reason, ServiceError, View, check_standing, federation};
+use crate::{CheckLog, Denial, Reason, ServiceError, View, check_standing, federation};
 
 /// Somebody who proved who he is.
 #[derive(Clone, Debug)]
@@ -31,12 +31,9 @@ pub struct Caller {
     pub context: Context,
     /// The organization of the account: the cluster.
     pub organization: Option<Arc<Organization>>,
-    /// Hears each decision about the caller's own permissions.
-    pub witness: Option<Witness>,
+    /// Collects the decisions about the caller's own permissions, for the audit record.
+    pub checks: Option<CheckLog>,
 }
-
-/// Takes an action, a resource and the decision about them. The audit trail records these.
-pub type Witness = fn(&str, &str, &Decision);
 
 /// The refusal of an access key that a node does not know.
 pub fn unknown_key(id: &str) -> ServiceError {
@@ -197,7 +194,7 @@ pub fn authenticate(
     let state = Arc::clone(state);
     let organization = view.organization();
     Ok((
-        Caller { reference, account, group, state, resolved, context, organization, witness: None },
+        Caller { reference, account, group, state, resolved, context, organization, checks: None },
         key,
     ))
 }
@@ -244,8 +241,8 @@ pub fn check_needs(caller: &Caller, needs: &[Need]) -> Result<(), ServiceError> 
             &caller.context,
             caller.organization.as_deref(),
             |request, decision| {
-                if let Some(witness) = caller.witness {
-                    witness(need.action(), need.resource(), decision);
+                if let Some(checks) = &caller.checks {
+                    checks.record(need.action(), need.resource(), decision);
                 }
                 let sentence = decision.denied_sentence(request)?;
                 Some(

@@ -4,6 +4,7 @@
 //! stands, so an answer can say how fresh it was.
 
 mod authenticate;
+mod check_log;
 mod contain;
 mod decide;
 mod denial;
@@ -22,7 +23,8 @@ mod token;
 mod trusted;
 mod view;
 
-pub use authenticate::{Caller, Witness, authenticate, check, check_needs, unknown_key};
+pub use authenticate::{Caller, authenticate, check, check_needs, unknown_key};
+pub use check_log::{CheckLog, PermissionCheck};
 pub use contain::{
     Contain, Named, account_arn, check_foreign_lift, check_list, is_operator, lift, quarantine,
     quarantines, void_sessions,

@@ -93,5 +93,5 @@ pub fn caller(
     let resolved = state.resolve(&reference, now.0)?;
     check_standing(view, &state, &reference, &resolved, now)?;
     let organization = view.organization();
-    Ok(Caller { reference, account, group, state, resolved, context, organization, witness: None })
+    Ok(Caller { reference, account, group, state, resolved, context, organization, checks: None })
 }

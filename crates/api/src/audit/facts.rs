@@ -1,61 +1,19 @@
-//! Derives the parts of an event from callers, requests and decisions.
+//! Derives the parts of an event from callers, requests and permission checks.
 
 use core::fmt::Display;
 
-use serde_json::json;
 use tidegate_audit::{Check, Event, Identity, alarms, cut, resource_type};
+use tidegate_audit_log::DAY_MILLIS;
+use tidegate_cluster::Cluster;
 use tidegate_model::{AccountState, EntityKind, Subject};
-use tidegate_policy::{Decision, PrincipalKind, wildcard_matches};
-use tidegate_proto::{common::v1::Evidence, decision::v1 as wire};
-use tidegate_service::Caller;
+use tidegate_policy::{Effect, PrincipalKind};
+use tidegate_service::{Caller, PermissionCheck};
 
 use super::record::Members;
-use crate::context;
-use tidegate_audit_log::log::{DAY_MILLIS, now};
-use tidegate_cluster::{
-    cluster::Cluster,
-    config::audit::{Decisions, Effect},
-};
+use crate::operation::{Flag, Operation, Service};
 
-/// True where AWS calls an operation a read.
-pub(super) fn is_read(operation: &str) -> bool {
-    const VERBS: [&str; 11] = [
-        "Get",
-        "List",
-        "Describe",
-        "Simulate",
-        "Decode",
-        "AssumeRole",
-        "Explain",
-        "Lookup",
-        "Follow",
-        "Wait",
-        "Watch",
-    ];
-    operation != "GetFederationToken" && VERBS.iter().any(|verb| operation.starts_with(verb))
-}
-
-/// True if the answer is a session or a token that no group's log knows of.
-pub(super) fn gives_session(operation: &str) -> bool {
-    operation.starts_with("Assume")
-        || matches!(
-            operation,
-            "GetSessionToken"
-                | "GetFederationToken"
-                | "GetWebIdentityToken"
-                | "GetRoleCredentials"
-                | "CreateJoinToken"
-                | "ConsoleLogin"
-                | "CreateOAuth2Token"
-        )
-}
-
-/// True if the record has `responseElements`.
-pub(crate) fn keeps_answer(operation: &str) -> bool {
-    gives_session(operation) || !(is_read(operation) || operation == "CreateBackup")
-}
-
-pub(super) fn identity(caller: &Caller) -> Identity {
+/// Returns the `userIdentity` of a caller.
+pub(crate) fn identity(caller: &Caller) -> Identity {
     let (principal, reference) = (&caller.resolved.principal, &caller.reference);
     let (kind, name, has_issuer) = match principal.kind {
         PrincipalKind::Root => ("Root", "root", false),
@@ -84,7 +42,7 @@ pub(super) fn identity(caller: &Caller) -> Identity {
     }
 }
 
-/// The days for which the caller's access key was not used, if they are many.
+/// Returns how many days the caller's access key went unused, if that is long enough for an alarm.
 pub(super) fn quiet_days(cluster: &Cluster, caller: &Caller) -> Option<u64> {
     let (key, now) =
         (caller.state.access_key(&caller.reference.access_key)?, cluster.platform.wall().0);
@@ -103,23 +61,24 @@ pub(super) fn quiet_days(cluster: &Cluster, caller: &Caller) -> Option<u64> {
 }
 
 /// Names a statement by its policy, its index and its `Sid`.
-fn statement(policy: &dyn Display, index: usize, sid: &str) -> String {
+pub(crate) fn statement(policy: &dyn Display, index: usize, sid: &str) -> String {
     let (number, sid) = (index + 1, sid.trim_end());
     let space = if sid.is_empty() { "" } else { " " };
     format!("{policy}, statement {number}{space}{sid:.128}")
 }
 
-pub(super) fn add_check(event: &mut Event, action: &str, resource: &str, decision: &Decision) {
+pub(super) fn add_check(event: &mut Event, check: &PermissionCheck) {
+    let PermissionCheck { action, resource, decision } = check;
     let effect = match decision.effect {
-        tidegate_policy::Effect::Allow => "Allow",
-        tidegate_policy::Effect::ImplicitDeny => "ImplicitDeny",
-        tidegate_policy::Effect::ExplicitDeny => "ExplicitDeny",
+        Effect::Allow => "Allow",
+        Effect::ImplicitDeny => "ImplicitDeny",
+        Effect::ExplicitDeny => "ExplicitDeny",
     };
     let statements = decision.statements.iter();
     let statements =
         statements.map(|s| statement(s.policy.source(), s.index, s.sid().unwrap_or_default()));
     event.add_check(Check {
-        action: action.to_owned(),
+        action: action.clone(),
         resource: cut(resource),
         effect: effect.to_owned(),
         policy_type: decision.policy_type.map(|kind| kind.to_string()).unwrap_or_default(),
@@ -127,9 +86,10 @@ pub(super) fn add_check(event: &mut Event, action: &str, resource: &str, decisio
     });
 }
 
-/// The member of a request that only asks whether it would succeed.
+/// The request member that selects a dry run.
 pub(super) const DRY_RUN: &str = "validateOnly";
 const ACCOUNT: &str = "accountId";
+const ROLE: &str = "roleArn";
 const TARGET: &str = "targetPrincipal";
 
 /// The kind and the resource type of the entity that a member names by its name.
@@ -168,7 +128,7 @@ impl Named {
         Self::of(Self::texts(members).chain(members.contains_key(DRY_RUN).then_some((DRY_RUN, ""))))
     }
 
-    /// The account of an answer is the one that the call has made.
+    /// A response's account is the one that the request created.
     pub(super) fn of_response(members: &Members) -> Self {
         let made = members.get("account").and_then(|account| account.get("id")?.as_str());
         let others = Self::texts(members).filter(|(name, _)| *name != ACCOUNT);
@@ -193,9 +153,10 @@ pub(super) fn add_resources(event: &mut Event, account: Option<&AccountState>, m
     }
 }
 
-/// The other account of a call. Only two kinds of call cross accounts: those that assume a role or a
-/// root user, and the operator's. No other text of a request writes into somebody else's trail.
+/// Returns the other account that also gets the event. Only cross-account sessions and the
+/// operator's requests have one; no other request parameter can write to another account's log.
 pub(super) fn other_account(
+    operation: &Operation,
     event: &Event,
     [request, response]: [&Named; 2],
     operator: impl Fn() -> u64,
@@ -204,106 +165,13 @@ pub(super) fn other_account(
     let other = |text: &str| {
         text.split(':').nth(4).unwrap_or(text).parse().ok().filter(|account| *account != own)
     };
-    let found = match (event.service.as_str(), event.name.as_str()) {
-        (_, "AssumeRoot") => other(request.get(TARGET)?),
-        (_, name) if name.starts_with("Assume") => other(request.get("roleArn")?),
-        ("tidegate" | "cloudtrail", _) if own == operator() => {
+    let found = match operation.service {
+        _ if operation.has(Flag::CrossAccount) => other(request.get(TARGET).or(request.get(ROLE))?),
+        Service::Tidegate | Service::CloudTrail if own == operator() => {
             let named = [request, response].into_iter().filter_map(|members| members.get(ACCOUNT));
             named.chain(event.resources.iter().map(String::as_str)).find_map(other)
         }
         _ => None,
     };
     found.filter(|_| event.identity.account != 0)
-}
-
-/// True for a call that changes the policies of an entity.
-pub(super) fn changes_policies(event: &Event) -> bool {
-    const ENDINGS: [&str; 7] = [
-        "UserPolicy",
-        "GroupPolicy",
-        "RolePolicy",
-        "PolicyVersion",
-        "PermissionsBoundary",
-        "ToGroup",
-        "FromGroup",
-    ];
-    !event.read_only && ENDINGS.iter().any(|ending| event.name.ends_with(ending))
-}
-
-/// Notes that such a call is about somebody who can grant rights in this state of the account.
-/// The first one that was found stays.
-pub(super) fn note_administrator(event: &mut Event, account: &AccountState) {
-    // A policy that is attached to somebody else stays as it is.
-    let is_version = event.name.ends_with("PolicyVersion");
-    let is_changed = |arn: &&String| (resource_type(arn) == "AWS::IAM::Policy") == is_version;
-    let grants = event.resources.iter().any(|arn| account.grants_rights(arn));
-    let found = event
-        .resources
-        .iter()
-        .filter(is_changed)
-        .find(|arn| grants || account.is_administrator(arn));
-    if let Some(arn) = found {
-        event.facts.entry(alarms::ADMINISTRATOR.to_owned()).or_insert_with(|| arn.clone());
-    }
-}
-
-/// Records a decision as a data event, if the settings choose it.
-pub(crate) fn decided(
-    cluster: &Cluster,
-    caller: &Caller,
-    question: &wire::Question,
-    answer: &wire::Answer,
-    evidence: &Evidence,
-) {
-    let effect = if answer.effect() == wire::Effect::Allow { Effect::Allow } else { Effect::Deny };
-    let chooses = |d: &Decisions| {
-        d.effect.is_none_or(|e| e == effect) && wildcard_matches(&d.resource, &question.resource)
-    };
-    if !cluster.config.audit.decisions.iter().any(chooses) || answer.error.is_some() {
-        return;
-    }
-    let context = |key| {
-        caller.context.get(key).and_then(|value| value.as_slice().first()).map(|text| cut(text))
-    };
-    // A sealed caller lets its holder ask about a session, so only the session's key id is written.
-    let sealed = tidegate_service::shown(&question.principal, &cluster.cluster_key);
-    let principal = sealed.map_or_else(|| cut(&question.principal), |shown| shown.access_key);
-    let (action, resource) = (cut(&question.action), cut(&question.resource));
-    let mut event = Event {
-        id: context::draw(cluster).to_vec().into(),
-        time: now(cluster),
-        account: caller.account.as_u64(),
-        service: "tidegate".to_owned(),
-        name: "Authorize".to_owned(),
-        region: cluster.region.to_string(),
-        identity: identity(caller),
-        address: context("aws:SourceIp").unwrap_or_default(),
-        user_agent: context("aws:UserAgent").unwrap_or_default(),
-        request: json!({ "principal": principal, "action": action, "resource": resource })
-            .to_string(),
-        read_only: true,
-        is_data: true,
-        ..Event::default()
-    };
-    let statements =
-        answer.statements.iter().map(|s| statement(&s.policy, s.index as usize, &s.sid)).collect();
-    let policy_type = answer.policy_type.clone();
-    event.add_check(Check {
-        action,
-        resource,
-        effect: format!("{:?}", answer.effect()),
-        policy_type,
-        statements,
-    });
-    event.add_resource(&principal);
-    event.note("decisionId", &evidence.decision_id);
-    event.note("token", &evidence.token);
-    if effect == Effect::Deny {
-        event.fail("AccessDenied", &answer.message);
-    }
-    let mut backlog = cluster.trail.backlog.lock();
-    backlog.push(&event, false);
-    if backlog.is_crowded() {
-        cluster.trail.hurry.notify_one();
-    }
 }

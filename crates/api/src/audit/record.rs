@@ -1,147 +1,168 @@
-//! The one place where a call becomes an event.
+//! The audit record of a request in progress.
 //!
-//! A door begins a [`Call`], runs the handler in its scope, and finishes it. The code in between tells
-//! the present call what it finds out, through the functions of this module. Outside a scope they do
-//! nothing. A call that is dropped, since its client has hung up, is recorded too.
+//! The pipeline begins and finishes the record; codecs and handlers add to it through their
+//! [`Context`](crate::Context). A record that is dropped unfinished, because the client
+//! disconnected, is written as `RequestCanceled`.
 
-use std::{
-    net::IpAddr,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use core::fmt::Display;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use http::{
     HeaderMap, HeaderName, HeaderValue,
-    header::{AUTHORIZATION, HOST, USER_AGENT},
-    request::Parts,
+    header::{AUTHORIZATION, USER_AGENT},
 };
 use parking_lot::Mutex;
 use prost::Message as _;
 use serde_json::{Map, Value};
 use tidegate_audit::{
-    Event, Failure, Identity, Pending, alarms, cut,
+    Event, Identity, Pending, alarms, cut,
     members::{self, Sieve},
     uuid,
 };
+use tidegate_audit_log::{Payer, administrator::note_administrator};
 use tidegate_authn::merkle;
-use tidegate_aws_protocol::{AwsError, Code};
+use tidegate_aws_protocol::Code;
 use tidegate_consensus::ENTRY_MAX;
 use tidegate_model::{AccountState, Command, Envelope};
+use tidegate_net::platform::random_id;
 use tidegate_proto::peer::v1::Arrival;
-use tidegate_service::{Caller, Reason, ServiceError};
+use tidegate_service::{Caller, CheckLog, Reason, ServiceError};
 
 use super::facts::{self, Named};
-use crate::{context, forward};
-use tidegate_audit_log::{
-    backlog::Payer,
-    log::{check_writable, now, operator, unrecorded},
+use crate::{
+    error::ApiError,
+    operation::{Kind, Operation},
+    request::{RequestHead, claimed_access_key, header},
+    state::Api,
 };
-use tidegate_cluster::audit_outbox;
-use tidegate_cluster::cluster::Cluster;
-use tidegate_net::connection::PeerIdentity;
 
-/// The header of an answer that names its event.
+/// The response header that contains the event id.
 static EVENT_ID: HeaderName = HeaderName::from_static("x-tidegate-event-id");
-/// A voter takes a carrier's time if it is this near to its own, in milliseconds.
-const CARRIED_MILLIS: u64 = 60_000;
-/// A call waits so many times, each this long, for room in the backlog.
-const CROWDED: (u32, Duration) = (100, Duration::from_millis(10));
+/// A voter uses the forwarding node's timestamp if it is within this many milliseconds of its own.
+const FORWARDED_SKEW_MILLIS: u64 = 60_000;
 /// Upper bound on the key and length prefix of [`Envelope::audit`].
 const AUDIT_PREFIX_BYTES: usize = 8;
-/// The code of a call whose client has hung up.
+/// The error code of a request whose client disconnected.
 const CANCELED: &str = "RequestCanceled";
 
-/// The harmless members of a request or an answer.
-pub(crate) type Members = Map<String, Value>;
+/// The redacted members of a request or response.
+pub type Members = Map<String, Value>;
 
-tokio::task_local! {
-    static PRESENT: Arc<Mutex<Draft>>;
+/// The audit record of one attempt at a request.
+#[derive(Debug)]
+pub struct AuditRecord {
+    api: Arc<Api>,
+    head: Arc<RequestHead>,
+    checks: CheckLog,
+    /// `None` for decisions, which are recorded individually, and once the record is finished.
+    draft: Mutex<Option<Box<Draft>>>,
 }
 
-/// An event while its call runs.
 #[derive(Debug, Default)]
 struct Draft {
     event: Event,
-    /// Its account is 0 until the caller is known.
-    payer: Payer,
+    attribution: Attribution,
     request: Named,
     response: Named,
-    sieve: Sieve,
-    /// The caller's account as the call found it.
-    state: Option<Arc<AccountState>>,
-    /// The last refusal that was made for the client.
-    refusal: Option<AwsError>,
-    /// Its code, where the service has a finer one.
-    exception: Option<String>,
-    /// True once a log entry carries the event.
-    is_ordered: bool,
-    gives_secret: bool,
-    /// True once the event is recorded, or is another node's to record.
-    is_over: bool,
+    redactor: Sieve,
+    /// The caller's account before the request.
+    account: Option<Arc<AccountState>>,
+    /// True once a Raft log entry contains the event.
+    is_in_log_entry: bool,
+    returns_secret: bool,
+    /// See [`AuditRecord::exempt_from_limits`].
+    is_exempt: bool,
+    /// See [`AuditRecord::also_record_as`].
+    second_operation: Option<Operation>,
 }
 
-fn with<T>(change: impl FnOnce(&mut Draft) -> T) -> Option<T> {
-    PRESENT.try_with(|draft| change(&mut draft.lock())).ok()
+/// Whose budget an event counts against.
+#[derive(Clone, Copy, Debug, Default)]
+enum Attribution {
+    /// Nobody has authenticated. A failure is only counted.
+    #[default]
+    Unknown,
+    /// See [`AuditRecord::unauthenticated`].
+    Unauthenticated { is_bounded: bool },
+    Caller(Payer),
 }
 
-/// Sets one of Tidegate's own facts.
-pub(crate) fn note(name: &str, value: &dyn core::fmt::Display) {
-    with(|draft| draft.event.note(name, value.to_string()));
-}
-
-/// Names the operation.
-pub(crate) fn name(service: &str, operation: &str) {
-    with(|Draft { event, .. }| {
-        service.clone_into(&mut event.service);
-        event.name = cut(operation);
-        event.read_only = facts::is_read(operation);
-    });
-}
-
-/// Names a caller whose signature is verified. From now on the call has a record.
-///
-/// # Errors
-/// `Overloaded`: the caller or its account has written too much. The call is only counted.
-pub(crate) fn identify(cluster: &Cluster, caller: &mut Caller) -> Result<(), ServiceError> {
-    let vouched = with(|draft| {
-        if let Some(days) = facts::quiet_days(cluster, caller) {
-            draft.event.note(alarms::QUIET, days.to_string());
+impl AuditRecord {
+    pub(crate) fn begin(api: &Arc<Api>, head: &Arc<RequestHead>) -> Self {
+        let is_recorded = head.operation.kind != Kind::Decision;
+        let draft = is_recorded.then(|| Draft { event: new_event(api, head), ..Draft::default() });
+        Self {
+            api: Arc::clone(api),
+            head: Arc::clone(head),
+            checks: CheckLog::default(),
+            draft: Mutex::new(draft.map(Box::new)),
         }
-        draft.state = Some(Arc::clone(&caller.state));
-        caller.witness = Some(|action, resource, decision| {
-            with(|draft| facts::add_check(&mut draft.event, action, resource, decision));
+    }
+
+    fn operation(&self) -> &Operation {
+        &self.head.operation
+    }
+
+    pub(super) fn service_name(&self) -> &'static str {
+        self.operation().service.name()
+    }
+
+    fn with<T>(&self, change: impl FnOnce(&mut Draft) -> T) -> Option<T> {
+        self.draft.lock().as_deref_mut().map(change)
+    }
+
+    /// Sets a member of `additionalEventData`.
+    pub fn note(&self, name: &str, value: impl Display) {
+        self.with(|draft| draft.event.note(name, value.to_string()));
+    }
+
+    /// Names the event after another registry row, for a request whose effect is not known until
+    /// its handler runs. The request is still handled as its own row specifies.
+    pub fn record_as(&self, operation: &Operation) {
+        self.with(|draft| name_event(&mut draft.event, operation));
+    }
+
+    /// Adds an event for a second effect of the same commit. It is written if the request succeeds.
+    pub fn also_record_as(&self, operation: &Operation) {
+        self.with(|draft| draft.second_operation = Some(*operation));
+    }
+
+    /// Lets the request proceed even if the audit budget is exhausted or this node cannot write its
+    /// audit log; the event is still recorded. For steps that revoke or restore access and cannot
+    /// be repeated at will. Call it before identifying the caller.
+    pub fn exempt_from_limits(&self) {
+        self.with(|draft| draft.is_exempt = true);
+    }
+
+    /// Records the request as failed, before a commit that is a consequence of the failure.
+    pub fn fail(&self, error: &ApiError) {
+        self.with(|draft| draft.fail(Some(failure_of(error))));
+    }
+
+    /// Returns true if the request has been attributed to a caller or an account.
+    pub fn is_attributed(&self) -> bool {
+        self.with(|draft| !matches!(draft.attribution, Attribution::Unknown)).unwrap_or(false)
+    }
+
+    /// Records `requestParameters`. `redact` passes every value through the redactor.
+    pub fn request(&self, redact: impl FnOnce(&mut Sieve) -> Members) {
+        self.with(|draft| {
+            let members = redact(&mut draft.redactor);
+            draft.request = Named::of_request(&members);
+            draft.event.request = members::written(&members);
         });
-        draft.vouch(cluster, caller.account.as_u64(), facts::identity(caller))
-    });
-    vouched.unwrap_or(Ok(()))
-}
+    }
 
-/// The same for a caller whom an identity provider or an instance's secret has proven.
-pub(crate) fn vouch(
-    cluster: &Cluster,
-    account: u64,
-    identity: Identity,
-) -> Result<(), ServiceError> {
-    with(|draft| draft.vouch(cluster, account, identity)).unwrap_or(Ok(()))
-}
-
-/// Notes the request, as `read` passes it through the sieve.
-pub(crate) fn request(read: impl FnOnce(&mut Sieve) -> Members) {
-    with(|draft| {
-        let members = read(&mut draft.sieve);
-        draft.request = Named::of_request(&members);
-        draft.event.request = members::written(&members);
-    });
-}
-
-/// The same for the answer.
-pub(crate) fn response(read: impl FnOnce(&mut Sieve) -> Members) {
-    with(|draft| {
-        if facts::keeps_answer(&draft.event.name) {
-            let mut sieve = Sieve::default();
-            let mut members = read(&mut sieve);
-            // IAM answers with the policies of an entity percent-encoded.
+    /// Records `responseElements`, if the operation's record has them.
+    pub fn response(&self, redact: impl FnOnce(&mut Sieve) -> Members) {
+        if !self.operation().records_response() {
+            return;
+        }
+        self.with(|draft| {
+            let mut redactor = Sieve::default();
+            let mut members = redact(&mut redactor);
+            // IAM returns an entity's policy documents percent-encoded.
             for (name, value) in members.values_mut().filter_map(Value::as_object_mut).flatten() {
                 if let ("assumeRolePolicyDocument" | "document", Value::String(text)) =
                     (&**name, value)
@@ -151,344 +172,315 @@ pub(crate) fn response(read: impl FnOnce(&mut Sieve) -> Members) {
             }
             draft.response = Named::of_response(&members);
             draft.event.response = members::written(&members);
-            draft.gives_secret = sieve.has_withheld();
+            draft.returns_secret = redactor.has_withheld();
+        });
+    }
+
+    /// Attributes the request to an authenticated caller, and records the caller's permission
+    /// checks from now on.
+    ///
+    /// # Errors
+    /// `Overloaded` if the caller or its account has exhausted its audit budget.
+    pub fn identify(&self, caller: &mut Caller) -> Result<(), ServiceError> {
+        let is_recorded = self.with(|draft| {
+            if let Some(days) = facts::quiet_days(&self.api.cluster, caller) {
+                draft.event.note(alarms::QUIET, days.to_string());
+            }
+            draft.account = Some(Arc::clone(&caller.state));
+        });
+        if is_recorded.is_none() {
+            return Ok(());
         }
-    });
-}
-
-/// Notes the refusal that the client is about to get.
-pub(crate) fn refused(refusal: impl FnOnce() -> AwsError) {
-    with(|draft| draft.refusal = Some(refusal()));
-}
-
-/// The same with a code of the service's own.
-pub(crate) fn refused_as(refusal: &AwsError, exception: Option<&str>) {
-    with(|draft| {
-        (draft.refusal, draft.exception) = (Some(refusal.clone()), exception.map(str::to_owned));
-    });
-}
-
-/// Leaves the record to the voter that has answered.
-pub(crate) fn answered_elsewhere() {
-    with(|draft| draft.is_over = true);
-}
-
-/// Encodes a client's command with the present call's event in it.
-///
-/// # Errors
-/// `DiskFull`: this node can't write records.
-pub(crate) fn entry(cluster: &Cluster, envelope: &Envelope) -> Result<Bytes, ServiceError> {
-    // A recovery must go through. The others are steps around the call's own change.
-    if matches!(
-        envelope.command,
-        Some(
-            Command::RecoverGroups(_)
-                | Command::ReserveAlias(_)
-                | Command::ReleaseAlias(_)
-                | Command::SignIn(_)
-        )
-    ) {
-        return Ok(envelope.to_bytes());
+        caller.checks = Some(self.checks.clone());
+        self.identify_as(caller.account.as_u64(), facts::identity(caller))
     }
-    check_writable(cluster)?;
-    let audit = with(|draft| {
-        // STS only uses up a one-time code.
-        if draft.event.read_only || draft.event.service == "sts" {
-            return None;
-        }
-        draft.describe(cluster, true);
-        let room = ENTRY_MAX.saturating_sub(envelope.encoded_len() + AUDIT_PREFIX_BYTES);
-        let audit = Pending::to_entry(&draft.event, cluster.me.0, room);
-        draft.is_ordered = audit.is_some();
-        audit
-    });
-    Ok(match audit.flatten() {
-        Some(audit) => Envelope { audit, ..envelope.clone() }.to_bytes(),
-        None => envelope.to_bytes(),
-    })
-}
 
-/// Gives a call its event id and time at the first door. They go along when it is carried.
-pub(crate) fn arrive(cluster: &Cluster, parts: &mut Parts, peer: Option<&PeerIdentity>) {
-    if parts.extensions.get::<Arrival>().is_none() {
-        let tls = peer.map(|peer| peer.tls.to_string()).unwrap_or_default();
-        parts.extensions.insert(Arrival {
-            event_id: context::draw(cluster).to_vec().into(),
-            time: now(cluster),
-            tls,
-        });
-    }
-}
-
-/// The same for a call that has begun without them: few calls over gRPC are carried.
-pub(crate) fn hand_on(parts: &mut Parts) {
-    if parts.extensions.get::<Arrival>().is_none() {
-        with(|Draft { event, .. }| {
-            parts.extensions.insert(Arrival {
-                event_id: event.id.clone(),
-                time: event.time,
-                tls: event.tls.clone(),
-            });
-        });
-    }
-}
-
-/// Counts a call that was refused before its caller was known.
-pub(crate) fn count(cluster: &Cluster, address: &str, access_key: &str, code: Code) {
-    let (error_code, _, is_callers_fault) = code.row();
-    if is_callers_fault && code != Code::Throttling {
-        let view = cluster.views.load();
-        let state = view
-            .directory
-            .account_of_key(access_key)
-            .and_then(|account| view.account(account).ok());
-        let account = state
-            .filter(|state| state.access_key(access_key).is_some())
-            .map(|state| state.id().as_u64());
-        cluster.trail.failures.lock().count(Failure {
-            address,
-            access_key,
-            account,
-            error_code,
-            time: now(cluster),
-        });
-    }
-}
-
-/// The key id that a request names, proven or not.
-pub(crate) fn named_key(parts: &Parts) -> &str {
-    let header = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
-    // Most clients begin the header this way, and a prefix is cheaper than a search.
-    let usual = header.and_then(|text| text.strip_prefix("AWS4-HMAC-SHA256 Credential="));
-    let other = || Some(header.or(parts.uri.query())?.split_once("Credential=")?.1);
-    let rest = usual.or_else(other).unwrap_or_default();
-    rest.get(..rest.bytes().position(|byte| matches!(byte, b'/' | b'%')).unwrap_or(rest.len()))
-        .unwrap_or_default()
-}
-
-impl Draft {
-    fn vouch(
-        &mut self,
-        cluster: &Cluster,
-        account: u64,
-        identity: Identity,
-    ) -> Result<(), ServiceError> {
-        self.payer = Payer::of(account, &identity, self.payer.time);
-        self.is_over =
-            !cluster.trail.backlog.lock().admits(self.payer, &identity, &self.event.name);
-        (self.event.account, self.event.identity) = (account, identity);
-        if self.is_over {
+    /// Like [`Self::identify`], for a caller whom an identity token, an instance secret or the
+    /// recovery key authenticates.
+    pub fn identify_as(&self, account: u64, identity: Identity) -> Result<(), ServiceError> {
+        let mut slot = self.draft.lock();
+        let Some(draft) = slot.as_deref_mut() else { return Ok(()) };
+        let payer = Payer::of(account, &identity, draft.event.time);
+        if !draft.is_exempt && !self.api.audit_log.admits(payer, &identity, &draft.event.name) {
+            draft.attribution = Attribution::Unknown;
             return Err(ServiceError::new(
                 Reason::Overloaded,
                 "too many calls for the audit trail: see the setting audit.daily_bytes_max",
             ));
         }
+        draft.attribution = Attribution::Caller(payer);
+        (draft.event.account, draft.event.identity) = (account, identity);
         Ok(())
     }
 
-    /// Derives resources, the other account and the facts for alarms from what is known by now.
-    fn describe(&mut self, cluster: &Cluster, succeeds: bool) {
-        let event = &mut self.event;
-        // `entry` has added the request's resources to an ordered event.
-        if !self.is_ordered {
-            facts::add_resources(event, self.state.as_deref(), &self.request);
+    /// Records the request although its client has not authenticated, as for a failed sign-in.
+    /// `describe` sets the account, the identity and the outcome. `is_bounded` is true if a lockout
+    /// limits the number of such requests. An error message that `describe` sets takes precedence
+    /// over the handler's error.
+    pub fn unauthenticated(&self, is_bounded: bool, describe: impl FnOnce(&mut Event)) {
+        self.with(|draft| {
+            // An event in a log entry keeps the budget that admitted it.
+            if !draft.is_in_log_entry {
+                draft.attribution = Attribution::Unauthenticated { is_bounded };
+            }
+            describe(&mut draft.event);
+        });
+    }
+
+    pub(crate) fn any_check_allowed(&self) -> bool {
+        self.checks.any_allowed()
+    }
+
+    /// Returns the event id and time that accompany the request if it is forwarded.
+    pub(crate) fn arrival(&self) -> Option<Arrival> {
+        self.with(|Draft { event, .. }| Arrival {
+            event_id: event.id.clone(),
+            time: event.time,
+            tls: event.tls.clone(),
+        })
+    }
+
+    /// Abandons the record, because another node or a later attempt records the request.
+    pub(crate) fn discard(&self) {
+        *self.draft.lock() = None;
+    }
+
+    /// Encodes a Raft log entry that contains both the command and the event, so that they commit
+    /// together.
+    ///
+    /// # Errors
+    /// `DiskFull` if this node cannot write audit records.
+    pub(crate) fn log_entry(&self, envelope: &Envelope) -> Result<Bytes, ServiceError> {
+        // A recovery must always go through. Alias commands only accompany the actual change.
+        if matches!(
+            envelope.command,
+            Some(Command::RecoverGroups(_) | Command::ReserveAlias(_) | Command::ReleaseAlias(_))
+        ) {
+            return Ok(envelope.to_bytes());
         }
-        facts::add_resources(event, None, &self.response);
-        let other =
-            facts::other_account(event, [&self.request, &self.response], || operator(cluster));
+        let log = &self.api.audit_log;
+        // Failed sign-ins must always count towards a lockout, and an error would reveal the user.
+        let is_exempt = self.with(|draft| {
+            draft.is_exempt || matches!(draft.attribution, Attribution::Unauthenticated { .. })
+        });
+        if is_exempt != Some(true) {
+            log.check_writable()?;
+        }
+        let audit = self.with(|draft| {
+            // Other session operations only consume an MFA code, and are recorded when they finish.
+            let is_sign_in = matches!(envelope.command, Some(Command::SignIn(_)));
+            if self.operation().kind != Kind::Write && !is_sign_in {
+                return None;
+            }
+            match draft.attribution {
+                Attribution::Caller(_) => self.describe(draft, true),
+                // Voters record every event in an entry, so it must fit the budget now.
+                Attribution::Unauthenticated { is_bounded }
+                    if draft.is_in_log_entry
+                        || log.reserve_unauthenticated(&draft.event, is_bounded) => {}
+                Attribution::Unauthenticated { .. } | Attribution::Unknown => return None,
+            }
+            let room = ENTRY_MAX.saturating_sub(envelope.encoded_len() + AUDIT_PREFIX_BYTES);
+            let audit = Pending::to_entry(&draft.event, self.api.cluster.me.0, room);
+            draft.is_in_log_entry = audit.is_some();
+            audit
+        });
+        Ok(match audit.flatten() {
+            Some(audit) => Envelope { audit, ..envelope.clone() }.to_bytes(),
+            None => envelope.to_bytes(),
+        })
+    }
+
+    /// Derives the checks, resources, other account and alarm facts from what is known so far.
+    fn describe(&self, draft: &mut Draft, succeeds: bool) {
+        let (event, operation) = (&mut draft.event, self.operation());
+        for check in self.checks.take() {
+            facts::add_check(event, &check);
+        }
+        // `log_entry` has already added the request's resources.
+        if !draft.is_in_log_entry {
+            facts::add_resources(event, draft.account.as_deref(), &draft.request);
+        }
+        facts::add_resources(event, None, &draft.response);
+        let members = [&draft.request, &draft.response];
+        let other = facts::other_account(operation, event, members, || self.api.audit_log.operator());
         event.shared_with = other.unwrap_or(0);
-        let is_open = succeeds && facts::changes_policies(event);
-        if let Some(before) = self.state.as_ref().filter(|_| is_open) {
-            // The first call sees the account before the change, the second one after it.
-            let view = cluster.views.load();
-            facts::note_administrator(event, view.account(before.id()).unwrap_or(before));
+        if let Some(before) = draft.account.as_ref().filter(|_| succeeds) {
+            // A write gets here twice: before the change and after it.
+            let view = self.api.cluster.views.load();
+            let account = view.account(before.id()).unwrap_or(before);
+            note_administrator(event, account);
         }
     }
 
-    fn fail(&mut self, code: &str, message: &str) {
-        let event = &mut self.event;
-        // The change may take effect all the same. The voters then record that under the first id.
+    /// Writes the record and adds its event id to the response headers.
+    ///
+    /// # Errors
+    /// `DiskFull` if the response contains credentials whose record is not durable. The client
+    /// must not receive them.
+    pub(crate) async fn finish(
+        &self,
+        error: Option<&ApiError>,
+        headers: &mut HeaderMap,
+    ) -> Result<(), ServiceError> {
+        let log = &self.api.audit_log;
+        let Some(mut draft) = self.draft.lock().take() else { return Ok(()) };
+        let failure = error.map(failure_of);
+        let payer = match draft.attribution {
+            Attribution::Caller(payer) => payer,
+            Attribution::Unauthenticated { is_bounded } => {
+                draft.fail(failure);
+                self.append_unauthenticated(&draft, is_bounded);
+                return Ok(());
+            }
+            Attribution::Unknown => {
+                if let Some(error) = error {
+                    self.count_failure(error.aws().code);
+                }
+                return Ok(());
+            }
+        };
+        let is_dry_run = draft.request.get(facts::DRY_RUN).is_some();
+        let failure = failure
+            .or(is_dry_run.then_some(("DryRunOperation", "The request would have succeeded.")));
+        self.describe(&mut draft, failure.is_none());
+        draft.fail(failure);
+        let is_session = self.operation().kind == Kind::Session;
+        if is_session && failure.is_none() && !draft.is_in_log_entry {
+            // A request that is forwarded twice creates two sessions, each with its own event.
+            draft.event.id = random_id(self.api.cluster.platform.as_ref()).to_vec().into();
+        }
+        insert_event_id(&draft.event, headers);
+        let must_persist = failure.is_none()
+            && (is_session
+                || draft.returns_secret
+                || !(draft.event.read_only || draft.is_in_log_entry));
+        let persisted = if must_persist {
+            Box::pin(log.persist(&draft.event, is_session)).await
+        } else {
+            Ok(())
+        };
+        if let Err(error) = &persisted {
+            draft.event.fail("ServiceUnavailable", &error.message);
+        }
+        log.append(&draft.event, payer, persisted.is_ok() && (must_persist || draft.is_in_log_entry));
+        if let Some(operation) = draft.second_operation.filter(|_| failure.is_none()) {
+            log.append(&second_event(&draft.event, &operation), payer, true);
+        }
+        log.backpressure().await;
+        persisted
+    }
+
+    fn append_unauthenticated(&self, draft: &Draft, is_bounded: bool) {
+        if draft.is_in_log_entry {
+            self.api.audit_log.append_reserved(&draft.event);
+        } else {
+            self.api.audit_log.append_unauthenticated(&draft.event, is_bounded);
+        }
+    }
+
+    /// Counts the request towards its source's aggregated authentication failures.
+    pub(crate) fn count_failure(&self, code: Code) {
+        let RequestHead { parts, source, .. } = &*self.head;
+        let address = source.address.to_string();
+        self.api.audit_log.count_failure(&address, &cut(claimed_access_key(parts)), code);
+    }
+}
+
+impl Drop for AuditRecord {
+    fn drop(&mut self) {
+        let Some(mut draft) = self.draft.get_mut().take() else { return };
+        let failure = Some((CANCELED, "The client did not wait for the answer."));
+        match draft.attribution {
+            Attribution::Caller(payer) => {
+                self.describe(&mut draft, false);
+                draft.fail(failure);
+                self.api.audit_log.append(&draft.event, payer, !draft.event.read_only);
+            }
+            Attribution::Unauthenticated { is_bounded } => {
+                draft.fail(failure);
+                self.append_unauthenticated(&draft, is_bounded);
+            }
+            Attribution::Unknown => {}
+        }
+    }
+}
+
+impl Draft {
+    /// Sets the error code and message, if the request failed and the event has none yet.
+    fn fail(&mut self, failure: Option<(&str, &str)>) {
+        let (Some((code, message)), event) = (failure, &mut self.event) else { return };
+        if !event.error_message.is_empty() {
+            return;
+        }
+        // The change may still take effect. The voters then record that under the original id.
         if matches!(code, CANCELED | "ServiceUnavailable" | "InternalFailure") {
             if event.request_id.is_empty() {
                 event.request_id = uuid(&event.id);
             }
             event.id = event.derived_id(b"unknown");
         }
-        event.fail(code, self.sieve.message(message));
+        event.fail(code, self.redactor.message(message));
     }
 }
 
-/// Stores an event before its answer leaves. Only a session can still be refused: a change is made.
-async fn make_durable(cluster: &Cluster, event: &Event) -> Result<(), ServiceError> {
-    let is_session = facts::gives_session(&event.name);
-    if is_session {
-        check_writable(cluster)?;
-    }
-    if audit_outbox::persist(cluster, event).await.is_ok() {
-        return Ok(());
-    }
-    cluster.trail.troubles.lock().insert("its store has not taken records that must be durable");
-    if is_session { unrecorded(cluster) } else { Ok(()) }
+/// Returns the error code and message that an event has for `error`.
+fn failure_of(error: &ApiError) -> (&str, &str) {
+    (error.exception().unwrap_or(error.aws().code.row().0), &error.aws().message)
 }
 
-/// One try of a call at a door.
-#[derive(Debug)]
-pub(crate) struct Call<'c> {
-    cluster: &'c Cluster,
-    draft: Arc<Mutex<Draft>>,
+fn name_event(event: &mut Event, operation: &Operation) {
+    operation.service.name().clone_into(&mut event.service);
+    operation.name.clone_into(&mut event.name);
+    event.read_only = operation.is_read_only();
 }
 
-impl<'c> Call<'c> {
-    /// Begins an event. `region` is that of the node that the client called.
-    pub(crate) fn begin(
-        cluster: &'c Cluster,
-        parts: &Parts,
-        address: Option<IpAddr>,
-        region: &str,
-        request_id: &str,
-    ) -> Self {
-        let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
-        let authorization = header(AUTHORIZATION);
-        let arrival = parts.extensions.get::<Arrival>();
-        let id = match arrival.map(|arrival| &arrival.event_id[..]).unwrap_or_default() {
-            id if id.is_empty() || authorization.is_empty() => context::draw(cluster).to_vec(),
-            // A forwarding node can't give one request the id of another.
-            id if forward::is_brought() => {
-                merkle::leaf([id, authorization]).split_at(16).0.to_vec()
-            }
-            id => id.to_vec(),
-        };
-        let now = now(cluster);
-        let time = arrival.map(|arrival| arrival.time);
-        let time = time.filter(|time| time.abs_diff(now) < CARRIED_MILLIS).unwrap_or(now);
-        let own = || Some(&*parts.extensions.get::<PeerIdentity>()?.tls);
-        let tls = arrival.map(|arrival| &*arrival.tls).or_else(own);
-        let host = parts.uri.authority().map(|host| host.as_str().into());
-        let host = host.unwrap_or_else(|| String::from_utf8_lossy(header(HOST)));
-        let event = Event {
-            id: id.into(),
-            time,
-            region: region.to_owned(),
-            identity: Identity { access_key: cut(named_key(parts)), ..Identity::default() },
-            address: address.map(|address| address.to_string()).unwrap_or_default(),
-            user_agent: cut(&String::from_utf8_lossy(header(USER_AGENT))),
-            request_id: request_id.to_owned(),
-            tls: cut(tls.unwrap_or_default()),
-            host: cut(&host),
-            ..Event::default()
-        };
-        let draft = Draft { event, payer: Payer::nobody(time), ..Draft::default() };
-        Self { cluster, draft: Arc::new(Mutex::new(draft)) }
+/// Returns a successful event for `operation` with the caller and source of `first`.
+fn second_event(first: &Event, operation: &Operation) -> Event {
+    let mut event = Event { id: first.derived_id(operation.name.as_bytes()), ..first.clone() };
+    name_event(&mut event, operation);
+    event.facts.clear();
+    for text in [&mut event.response, &mut event.error_code, &mut event.error_message] {
+        text.clear();
     }
+    event
+}
 
-    /// Runs a part of the call.
-    pub(crate) fn scope<F: Future>(&self, part: F) -> impl Future<Output = F::Output> + use<F> {
-        PRESENT.scope(Arc::clone(&self.draft), part)
-    }
-
-    /// Ends a try that a voter has answered, or that is made again.
-    pub(crate) fn discard(self) {
-        self.draft.lock().is_over = true;
-    }
-
-    /// Gives the event of a call whose caller proved nothing, for the door to complete.
-    pub(super) fn into_event(self) -> Event {
-        let mut draft = self.draft.lock();
-        draft.is_over = true;
-        core::mem::take(&mut draft.event)
-    }
-
-    /// Notes a refusal that the door itself gives.
-    pub(crate) fn refuse(&self, refusal: AwsError) {
-        self.draft.lock().refusal = Some(refusal);
-    }
-
-    /// Completes the event. Gives whether it must be durable before the answer; `None`: there is none.
-    fn close(&self, succeeded: bool) -> Option<bool> {
-        let draft = &mut *self.draft.lock();
-        // A carried call that belongs to other voters goes on there.
-        draft.is_over |= forward::is_brought() && forward::wanted();
-        let unnamed = || {
-            AwsError::new(Code::MalformedInput, "The call names no operation, or can't be read.")
-        };
-        let refusal = (!succeeded).then(|| draft.refusal.take().unwrap_or_else(unnamed));
-        if let Some(refusal) = refusal.as_ref().filter(|_| draft.payer.account == 0) {
-            let event = &draft.event;
-            count(self.cluster, &event.address, &event.identity.access_key, refusal.code);
-        }
-        if draft.is_over || draft.payer.account == 0 {
-            return None;
-        }
-        let is_dry = succeeded && draft.request.get(facts::DRY_RUN).is_some();
-        draft.describe(self.cluster, succeeded && !is_dry);
-        match refusal {
-            Some(refusal) => {
-                let exception = draft.exception.take();
-                draft.fail(exception.as_deref().unwrap_or(refusal.code.row().0), &refusal.message);
-            }
-            None if is_dry => draft.fail("DryRunOperation", "The request would have succeeded."),
-            // A carried call that comes twice begins two sessions.
-            None if facts::gives_session(&draft.event.name) => {
-                draft.event.id = context::draw(self.cluster).to_vec().into();
-            }
-            None => {}
-        }
-        Some(
-            succeeded
-                && !is_dry
-                && (draft.gives_secret || !(draft.event.read_only || draft.is_ordered)),
-        )
-    }
-
-    /// Records the call, and names its event in the answer's headers.
-    ///
-    /// # Errors
-    /// `DiskFull`: the answer holds a session that can't be recorded. The client must not get it.
-    pub(crate) async fn finish(
-        self,
-        succeeded: bool,
-        answer: &mut HeaderMap,
-    ) -> Result<(), ServiceError> {
-        let Some(is_durable) = self.close(succeeded) else { return Ok(()) };
-        let (cluster, trail) = (self.cluster, &self.cluster.trail);
-        let (mut event, payer, is_ordered) = {
-            let mut draft = self.draft.lock();
-            draft.is_over = true;
-            (core::mem::take(&mut draft.event), draft.payer, draft.is_ordered)
-        };
-        if let Ok(mut id) = HeaderValue::from_str(&uuid(&event.id)) {
-            // No id comes twice, so it stays out of HTTP/2's table. One in 2,048 goes in, for the header's name.
-            // Each answer is compared with all that are in there.
-            id.set_sensitive(!matches!(*event.id, [0, ..0x20, ..]));
-            answer.insert(&EVENT_ID, id);
-        }
-        let outcome =
-            if is_durable { Box::pin(make_durable(cluster, &event)).await } else { Ok(()) };
-        if let Err(error) = &outcome {
-            event.fail("ServiceUnavailable", &error.message);
-        }
-        let is_vital = outcome.is_ok() && (is_durable || is_ordered);
-        let encoded = event.encode_to_vec();
-        trail.backlog.lock().push_encoded(encoded, payer, is_vital);
-        for _ in 0..CROWDED.0 {
-            if !trail.backlog.lock().is_crowded() || trail.is_failing.load(Ordering::Acquire) {
-                break;
-            }
-            trail.hurry.notify_one();
-            tokio::time::sleep(CROWDED.1).await;
-        }
-        outcome
+fn new_event(api: &Api, head: &RequestHead) -> Event {
+    let RequestHead { operation, parts, source, .. } = head;
+    let bytes = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
+    let forwarded = source.forwarded.as_ref();
+    let arrival = forwarded.and_then(|forwarded| forwarded.arrival.as_ref());
+    let id = match (arrival.map(|arrival| &arrival.event_id[..]), bytes(AUTHORIZATION)) {
+        (None | Some([]), _) | (_, []) => random_id(api.cluster.platform.as_ref()).to_vec(),
+        // Every voter derives the same id, and the forwarding node cannot choose that of another
+        // request.
+        (Some(id), signature) => merkle::leaf([id, signature]).split_at(16).0.to_vec(),
+    };
+    let now = api.audit_log.now();
+    let time = arrival.map(|arrival| arrival.time);
+    Event {
+        id: id.into(),
+        time: time.filter(|time| time.abs_diff(now) < FORWARDED_SKEW_MILLIS).unwrap_or(now),
+        service: operation.service.name().to_owned(),
+        name: operation.name.to_owned(),
+        read_only: operation.is_read_only(),
+        permission_change: operation.permission_change().into(),
+        region: forwarded.map_or(api.cluster.region.as_str(), |from| &from.region).to_owned(),
+        address: source.address.to_string(),
+        user_agent: cut(&String::from_utf8_lossy(bytes(USER_AGENT))),
+        request_id: head.request_id.clone(),
+        tls: cut(arrival.map_or(&source.tls, |arrival| &arrival.tls)),
+        host: cut(header(parts, "host").unwrap_or_default()),
+        ..Event::default()
     }
 }
 
-impl Drop for Call<'_> {
-    fn drop(&mut self) {
-        let draft = &mut *self.draft.lock();
-        if !draft.is_over && draft.payer.account != 0 {
-            draft.describe(self.cluster, false);
-            draft.fail(CANCELED, "The client did not wait for the answer.");
-            let mut backlog = self.cluster.trail.backlog.lock();
-            backlog.push_encoded(draft.event.encode_to_vec(), draft.payer, !draft.event.read_only);
-        }
+fn insert_event_id(event: &Event, headers: &mut HeaderMap) {
+    if let Ok(mut id) = HeaderValue::from_str(&uuid(&event.id)) {
+        // Ids never repeat, so they would only crowd HTTP/2's header table. One in 2,048 is still
+        // indexed, which keeps the header's name in the table.
+        id.set_sensitive(!matches!(*event.id, [0, ..0x20, ..]));
+        headers.insert(&EVENT_ID, id);
     }
 }

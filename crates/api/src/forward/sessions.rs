@@ -1,83 +1,77 @@
-//! Has a voter begin the sessions that would count at this node alone.
+//! Has a voter issue the sessions that would otherwise be valid only at this node.
 //!
-//! The handler decides on this node's own view and makes a session. If that counts nowhere else, the
-//! door brings the client's call to a voter and gives the voter's session in its place. Without a voter
-//! the client gets the one of this node, so a region that is cut off goes on working.
+//! The handler creates a session from this node's view. If other nodes would not accept it, the
+//! pipeline forwards the request and returns the voter's session instead. If no voter responds, the
+//! client gets this node's session, so a partitioned region keeps working.
 
 use std::time::Duration;
 
 use tidegate_authn::Session;
+use tidegate_cluster::{Cluster, peer_authz::hears};
 use tidegate_policy::AccountId;
-use tidegate_proto::peer::v1::{CarriedCall, CarryRequest, CarryResponse};
+use tidegate_proto::peer::v1::{CarriedCall, CarryResponse};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 
-use crate::forward;
-use tidegate_cluster::{cluster::Cluster, peer_authz::hears};
+use super::send_to;
 
-/// A call looks this often if its voter has fallen silent.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often a waiting request checks whether its voter is still reachable.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 
-/// The group whose voters should begin a session that this node has made. `None`: it counts everywhere.
+/// Returns the Raft group whose voters should issue `session`, or `None` if every node accepts this
+/// node's.
 ///
 /// # Errors
-/// Another node brought the call, and its client has no use for a session that counts only here.
-pub(crate) fn better_at(
+/// `ValidationError` if the request `is_forwarded`: its client cannot use a session that is valid
+/// only here.
+pub fn issuing_group(
     cluster: &Cluster,
     session: &Session,
+    is_forwarded: bool,
 ) -> Result<Option<GroupId>, ServiceError> {
     let view = cluster.views.load();
     let account = AccountId::from_u64(session.account).ok();
-    let Some(account) = account.filter(|a| !view.directory.issues_everywhere(cluster.me.0, *a))
-    else {
-        return Ok(None);
-    };
-    if forward::is_brought() {
-        let message = "the caller and the role have different voters: give the code of the MFA device to GetSessionToken, and assume the role with that session";
+    let is_local_only = |account: &_| !view.directory.issues_everywhere(cluster.me.0, *account);
+    let Some(account) = account.filter(is_local_only) else { return Ok(None) };
+    if is_forwarded {
+        let message = "the caller and the role have different voters: give the code of the MFA \
+                       device to GetSessionToken, and assume the role with that session";
         return Err(ServiceError::new(Reason::ValidationError, message));
     }
     view.group_of(account).map(Some)
 }
 
-/// Tells the door that the present call answers with a session.
-pub(crate) fn begun(cluster: &Cluster, session: &Session) -> Result<(), ServiceError> {
-    if let Some(group) = better_at(cluster, session)? {
-        forward::prefer(group);
-    }
-    Ok(())
+fn is_success(response: &CarryResponse) -> bool {
+    let mut headers = response.headers.iter().chain(&response.trailers);
+    response.status == 200 && !headers.any(|h| h.name == "grpc-status" && h.value != "0")
 }
 
-fn is_success(answer: &CarryResponse) -> bool {
-    let mut all = answer.headers.iter().chain(&answer.trailers);
-    answer.status == 200 && !all.any(|h| h.name == "grpc-status" && h.value != "0")
-}
-
-/// The first good answer of a voter. It waits for a voter as long as it hears it, however slow the
-/// link is, and leaves the caller time to get this node's own answer.
-pub(crate) async fn from_voter(
+/// Returns the first successful response of a voter. It waits for a reachable voter however slow
+/// the link is, but leaves a quarter of `timeout` for returning this node's own session.
+pub(super) async fn try_voters(
     cluster: &Cluster,
     group: GroupId,
-    call: &CarriedCall,
+    request: &CarriedCall,
+    timeout: Duration,
 ) -> Option<CarryResponse> {
-    let end = cluster.platform.monotonic() + cluster.patience() * 3 / 4;
+    let deadline = cluster.platform.monotonic() + timeout * 3 / 4;
     let voters = cluster.candidates(group);
-    let mut others = cluster.candidates(GroupId::DIRECTORY);
-    others.retain(|node| !voters.contains(node));
-    for node in voters.into_iter().chain(others) {
-        let request = CarryRequest { call: Some(call.clone()) };
-        let left = end.saturating_sub(cluster.platform.monotonic());
-        let silent = async {
+    let mut directory_voters = cluster.candidates(GroupId::DIRECTORY);
+    directory_voters.retain(|node| !voters.contains(node));
+    for node in voters.into_iter().chain(directory_voters) {
+        let remaining = deadline.saturating_sub(cluster.platform.monotonic());
+        let unreachable = async {
             while hears(cluster, node) {
-                tokio::time::sleep(LOOK_EVERY).await;
+                tokio::time::sleep(POLL_INTERVAL).await;
             }
         };
-        let answer = tokio::select! {
+        let response = tokio::select! {
             biased;
-            () = silent => None,
-            answer = cluster.peers.call(node, left, |mut c| async move { c.carry(request).await }) => answer.ok(),
+            () = unreachable => None,
+            response = send_to(cluster, node, request, remaining) => response.ok(),
         };
-        if answer.as_ref().is_some_and(is_success) {
-            return answer;
+        if response.as_ref().is_some_and(is_success) {
+            return response;
         }
     }
     tracing::info!(%group, "no voter has begun a session: it counts at this node alone");

@@ -19,7 +19,7 @@ const ALL_COUNTED_MAX: usize = 50_000;
 
 /// Tries of the present period.
 #[derive(Debug, Default)]
-pub(crate) struct Attempts(Mutex<Counted>);
+pub struct Attempts(Mutex<Counted>);
 
 type Tries = BTreeMap<String, u32>;
 
@@ -41,7 +41,7 @@ fn forget_one(tries: &mut Tries) {
 impl Attempts {
     /// Whether `secret` of an account may be tried once more at `now`, on the node's monotonic clock. The try counts as a wrong one until it
     /// was [`Attempts::right`].
-    pub(crate) fn take(&self, account: AccountId, secret: &str, now: Duration) -> bool {
+    pub fn take(&self, account: AccountId, secret: &str, now: Duration) -> bool {
         let period = now.as_secs() / PERIOD.as_secs();
         let mut counted = self.0.lock();
         if counted.period != period {
@@ -67,7 +67,7 @@ impl Attempts {
     }
 
     /// Takes back a try that was right.
-    pub(crate) fn right(&self, account: AccountId, secret: &str) {
+    pub fn right(&self, account: AccountId, secret: &str) {
         let mut counted = self.0.lock();
         if let Some(count) = counted.accounts.get_mut(&account).and_then(|t| t.get_mut(secret)) {
             *count = count.saturating_sub(1);

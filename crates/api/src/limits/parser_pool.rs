@@ -1,4 +1,4 @@
-//! What strangers bring to be read is read apart from all other calls, a little at a time.
+//! Bounded worker pool for parsing unauthenticated input.
 
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
@@ -15,7 +15,7 @@ const WAIT_MAX: Duration = Duration::from_secs(2);
 
 /// Reads documents of strangers.
 #[derive(Debug)]
-pub(crate) struct ParserPool {
+pub struct ParserPool {
     waiting: Arc<ConnectionLimiter>,
     turns: Arc<Semaphore>,
 }
@@ -32,7 +32,7 @@ impl Default for ParserPool {
 impl ParserPool {
     /// What `read` gives, once it is this stranger's turn; `None`: others were first for too long, or too
     /// many came from his address. What has begun ends: the parser bounds what it costs.
-    pub(crate) async fn read<T: Send + 'static>(
+    pub async fn read<T: Send + 'static>(
         &self,
         from: IpAddr,
         read: impl FnOnce() -> T + Send + 'static,

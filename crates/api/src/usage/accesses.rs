@@ -8,6 +8,8 @@ use tidegate_model::region::{LastUsed, RegionKey, access_cell};
 use tidegate_policy::{Principal, UnixMillis, catalogue};
 use tidegate_service::View;
 
+use crate::operation::{Operation, Service};
+
 /// What is noted between two writes. Past it a use is not noted; the next one will be.
 const NOTED_MAX: usize = 65_536;
 /// A later use is written down once it is this much later, in minutes: a report says days, and every write goes to every node.
@@ -32,18 +34,7 @@ struct Noted {
 
 /// What was used since it was written down last.
 #[derive(Debug, Default)]
-pub(crate) struct Accesses(Mutex<Noted>);
-
-/// The service and action of a gRPC call: those of IAM and STS are AWS's, all others are of Tidegate itself.
-pub(crate) fn of_path(path: &str) -> (&'static str, &str) {
-    let action = path.rsplit('/').next().unwrap_or_default();
-    let service = match path.strip_prefix("/tidegate.").and_then(|rest| rest.split('.').next()) {
-        Some("iam") => "iam",
-        Some("sts") => "sts",
-        _ => "tidegate",
-    };
-    (service, action)
-}
+pub struct Accesses(Mutex<Noted>);
 
 impl Accesses {
     /// Notes that a principal tried to use a service, or one action of it (`service:Action`).
@@ -75,14 +66,16 @@ impl Accesses {
         }
     }
 
-    /// Notes a call of a caller: the service, and the action of it.
-    pub(crate) fn note_call(
+    /// Notes a request's service and action. Tidegate's own APIs count as one service.
+    pub(crate) fn note_operation(
         &self,
         principal: &Principal,
-        service: &str,
-        action: &str,
+        operation: &Operation,
         now: UnixMillis,
     ) {
+        let aws = [Service::Iam, Service::Sts, Service::CloudTrail];
+        let service = aws.into_iter().find(|service| service.name() == operation.namespace);
+        let (service, action) = (service.unwrap_or(Service::Tidegate).name(), operation.name);
         self.note(principal, service, now);
         self.note(principal, &format!("{service}:{action}"), now);
     }

@@ -78,7 +78,9 @@ impl Fixture {
     fn write(&mut self, seconds: u64, events: impl IntoIterator<Item = Event>) {
         let (mut changes, mut batch) = (ChangeEvents::default(), Batch::default());
         for event in events {
-            changes.add(GROUP, self.next_index, &audit_field(event), &Outcome::default());
+            let entry =
+                tidegate_model::Envelope { audit: audit_field(event), ..Default::default() };
+            changes.add(GROUP, self.next_index, &entry, &Outcome::default());
             self.next_index += 1;
         }
         changes.write(&mut batch, seconds * 1_000);

@@ -1,0 +1,181 @@
+//! Permission checks, and the reads that they guard.
+
+use std::sync::Arc;
+
+use tidegate_model::{
+    AccountState, Command, check_command, check_documents, check_reserved_tags, check_texts,
+    needs::needs,
+};
+use tidegate_replica::GroupId;
+use tidegate_service::{Caller, Reason, ServiceError, View, check, check_needs, is_operator};
+
+use super::{Context, ResourceRef};
+use crate::{
+    consistency::{Consistency, ReadView},
+    operation::{Flag, Kind},
+};
+
+/// Proof that a permission check passed. Functions that open secrets, count attempts or start
+/// expensive work take it as an argument.
+#[derive(Clone, Copy, Debug)]
+pub struct Authorized(());
+
+impl Context {
+    fn authorized(&self) -> Authorized {
+        self.state.lock().is_authorized = true;
+        Authorized(())
+    }
+
+    /// Fails unless a permission check has passed or the operation needs none.
+    pub(crate) fn require_authorization(&self) -> Result<(), ServiceError> {
+        let operation = self.operation();
+        // A decision's permission depends on whom it is about, and is checked per decision.
+        let is_exempt = operation.kind == Kind::Decision
+            || operation.has(Flag::NoPermission)
+            || operation.has(Flag::Unsigned);
+        if is_exempt || self.state.lock().is_authorized || self.audit.any_check_allowed() {
+            return Ok(());
+        }
+        tracing::error!(operation = operation.name, "handler skipped its permission check");
+        Err(ServiceError::new(Reason::Internal, "the request was not authorized"))
+    }
+
+    /// Returns the caller as of `view`.
+    ///
+    /// # Errors
+    /// Its credentials have expired or been revoked since, or it is quarantined.
+    pub fn revalidate(&self, view: &View) -> Result<Caller, ServiceError> {
+        self.revalidated(view, self.caller()?)
+    }
+
+    fn revalidated(&self, view: &View, caller: &Caller) -> Result<Caller, ServiceError> {
+        let mut caller = caller.clone();
+        caller.renew(view, self.now())?;
+        Ok(caller)
+    }
+
+    /// Waits for a view of the caller's account that satisfies the request's consistency option.
+    pub(crate) async fn consistent_view(&self) -> Result<ReadView, ServiceError> {
+        let (account, consistency) = (self.caller()?.account, self.consistency());
+        let view =
+            ReadView::of_account(&self.api.cluster, &consistency, account, self.remaining()).await?;
+        self.state.lock().last_read = Some((view.clone(), view.groups_of(account)));
+        Ok(view)
+    }
+
+    fn consistency(&self) -> Consistency {
+        self.state.lock().options.consistency.clone()
+    }
+
+    /// Authorizes the operation's own action on `resource`, and returns a view that satisfies the
+    /// request's consistency option together with the caller's account in it.
+    ///
+    /// # Errors
+    /// `AccessDenied`, and the errors of [`ReadView::of_account`] and [`Self::revalidate`].
+    pub async fn read(
+        &self,
+        resource: ResourceRef<'_>,
+    ) -> Result<(ReadView, Arc<AccountState>), ServiceError> {
+        self.read_as(self.caller()?, &self.operation().action(), resource).await
+    }
+
+    /// Like [`Self::read`], for another action or a caller with additional condition keys.
+    pub async fn read_as(
+        &self,
+        caller: &Caller,
+        action: &str,
+        resource: ResourceRef<'_>,
+    ) -> Result<(ReadView, Arc<AccountState>), ServiceError> {
+        let view = self.consistent_view().await?;
+        let account = Arc::clone(view.account(caller.account)?);
+        check_needs(&self.revalidated(&view, caller)?, &[resource.permission(&account, action)])?;
+        self.authorized();
+        Ok((view, account))
+    }
+
+    /// Returns a view of the caller's account without checking a permission.
+    ///
+    /// # Errors
+    /// As for [`Self::api`] and [`ReadView::of_account`].
+    pub async fn view(&self) -> Result<ReadView, ServiceError> {
+        self.api()?;
+        self.consistent_view().await
+    }
+
+    /// Like [`Self::view`], for a response that depends on `groups`.
+    pub async fn view_of(&self, groups: &[GroupId]) -> Result<ReadView, ServiceError> {
+        let (cluster, consistency) = (self.cluster()?, self.consistency());
+        let view = ReadView::of_groups(cluster, &consistency, groups, self.remaining()).await?;
+        self.state.lock().last_read = Some((view.clone(), groups.to_vec()));
+        Ok(view)
+    }
+
+    /// Authorizes `action` on `resource`: `*`, or an ARN taken from the cluster's own records.
+    pub fn authorize(&self, action: &str, resource: &str) -> Result<Authorized, ServiceError> {
+        check(self.caller()?, action, resource)?;
+        Ok(self.authorized())
+    }
+
+    /// Like [`Self::authorize`], and requires that the caller is in the operator's account.
+    pub fn authorize_operator(
+        &self,
+        action: &str,
+        resource: &str,
+    ) -> Result<Authorized, ServiceError> {
+        let caller = self.caller()?;
+        if !is_operator(&self.api.cluster.views.load(), caller) {
+            let message = format!(
+                "{action} is for the operator's account, and {} is of another",
+                caller.resolved.principal.arn
+            );
+            return Err(ServiceError::new(Reason::AccessDenied, message));
+        }
+        self.authorize(action, resource)
+    }
+
+    /// Authorizes again after a strong read of the caller's account, and returns the caller as of
+    /// that read. Directory commands need this: the directory cannot look up the caller when it
+    /// applies them.
+    pub async fn confirm(&self, action: &str, resource: &str) -> Result<Caller, ServiceError> {
+        let (cluster, account) = (&self.api.cluster, self.caller()?.account);
+        let view =
+            ReadView::of_account(cluster, &Consistency::Strong, account, self.remaining()).await?;
+        let caller = self.revalidate(&view)?;
+        check(&caller, action, resource)?;
+        self.authorized();
+        Ok(caller)
+    }
+
+    /// Authorizes and validates a command without committing it. Call it before opening a secret
+    /// or hashing a password; the fields that those fill in may still be empty.
+    pub fn authorize_command(&self, command: &Command) -> Result<Authorized, ServiceError> {
+        self.authorize_command_as(self.caller()?, command)
+    }
+
+    /// Like [`Self::authorize_command`], for a caller with additional condition keys.
+    pub fn authorize_command_as(
+        &self,
+        caller: &Caller,
+        command: &Command,
+    ) -> Result<Authorized, ServiceError> {
+        self.check_command(&self.api.cluster.views.load(), caller, command)?;
+        Ok(Authorized(()))
+    }
+
+    /// Authorizes and validates a command, and returns the caller as of `view`.
+    pub(super) fn check_command(
+        &self,
+        view: &View,
+        caller: &Caller,
+        command: &Command,
+    ) -> Result<Caller, ServiceError> {
+        let caller = self.revalidated(view, caller)?;
+        check_command(&caller.state, &caller.reference, &caller.resolved, command)?;
+        check_needs(&caller, &needs(command, &caller.state))?;
+        check_reserved_tags(command)?;
+        check_texts(command)?;
+        check_documents(command)?;
+        self.authorized();
+        Ok(caller)
+    }
+}

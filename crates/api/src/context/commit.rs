@@ -1,0 +1,339 @@
+//! Commits a handler's commands through Raft.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use tidegate_authn::payload_hash;
+use tidegate_cluster::{forks, propagation_delay::Model, router::Proposal};
+use tidegate_model::{
+    AccountState, Command, Envelope, REQUEST_ID_BYTES_MAX, ResourceKind,
+    command::{ReplyBox, caller_kind},
+    encode_context, needs,
+};
+use tidegate_net::telemetry::trace;
+use tidegate_policy::{AccountId, PrincipalKind};
+use tidegate_replica::{Clock, GroupId};
+use tidegate_service::{Caller, Reason, ServiceError, View, find_principals};
+use tracing::Instrument as _;
+
+use super::Context;
+use crate::consistency::{wait_for_all_nodes, wait_for_positions};
+
+/// Resources whose changes the `aws-like` model does not delay at the acknowledging node. AWS
+/// clients read them right after a write without retrying (Terraform's
+/// `aws_iam_account_password_policy`, for example), whereas they retry for users, roles and
+/// policies.
+const READ_BACK_BY_AWS_CLIENTS: [ResourceKind; 4] = [
+    ResourceKind::AccountAlias,
+    ResourceKind::OidcProvider,
+    ResourceKind::PasswordPolicy,
+    ResourceKind::SamlProvider,
+];
+
+/// The position of an entry in a Raft group's log.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogPosition {
+    /// The Raft group.
+    pub group: GroupId,
+    /// The log index.
+    pub index: u64,
+}
+
+/// A command that took effect or, in a dry run, would have.
+#[derive(Debug)]
+pub struct CommitResult {
+    /// The caller's account before the change.
+    pub account: Arc<AccountState>,
+    /// The command's result.
+    pub reply: ReplyBox,
+    /// Where it was committed; `None` in a dry run.
+    pub position: Option<LogPosition>,
+    /// The idempotency key, as the client knows it.
+    pub idempotency_key: String,
+}
+
+impl Context {
+    /// Authorizes a command, commits it to the caller's account together with the audit record,
+    /// and waits until this node serves it. The command is authorized again when it is applied.
+    ///
+    /// # Errors
+    /// `AccessDenied`; the command's own rejections; `NoQuorum` if nothing was changed;
+    /// `UnknownOutcome` if it may still take effect; `NotYetPropagated` if it was committed but is
+    /// not visible here by the deadline.
+    pub async fn commit(&self, command: Command) -> Result<CommitResult, ServiceError> {
+        self.commit_as(self.caller()?, command).await
+    }
+
+    /// Like [`Self::commit`], for a caller with additional condition keys.
+    pub fn commit_as<'a>(
+        &'a self,
+        caller: &'a Caller,
+        command: Command,
+    ) -> futures::future::BoxFuture<'a, Result<CommitResult, ServiceError>> {
+        // Boxed, so that its large future is not part of every handler's.
+        Box::pin(self.commit_command(caller, command))
+    }
+
+    async fn commit_command(
+        &self,
+        caller: &Caller,
+        mut command: Command,
+    ) -> Result<CommitResult, ServiceError> {
+        let cluster = &self.api.cluster;
+        let view = cluster.views.load();
+        let account = Arc::clone(view.account(caller.account)?);
+        let caller = self.check_command(&view, caller, &command)?;
+        find_principals(&view, caller.account, &mut command);
+        if let Some(kind) = command.resource_kind() {
+            self.changes_resource(kind);
+        }
+        let idempotency_key = self.next_idempotency_key()?;
+        let span = tracing::info_span!("write", node = %cluster.me, group = %caller.group);
+        let envelope = Envelope {
+            request_id: scoped_key(&caller, &idempotency_key),
+            account: caller.account.as_u64(),
+            circumstances: encoded_condition_keys(&caller),
+            caller: Some(caller.reference),
+            trace: trace::traceparent(&span).unwrap_or_default(),
+            command: Some(command),
+            ..Envelope::default()
+        };
+        if self.state.lock().options.dry_run {
+            let reply = self.dry_run(&view, caller.account, envelope)?;
+            return Ok(CommitResult { account, reply, position: None, idempotency_key });
+        }
+        let submitted = self.submit_to_account(caller.account, &envelope).instrument(span).await;
+        let (position, reply) =
+            submitted.map_err(|error| with_client_key(error, &envelope, &idempotency_key))?;
+        if tidegate_cluster::Cluster::development(&view) {
+            let author = &caller.resolved.principal.arn;
+            cluster.propagation_delay.note(position.group, position.index, author);
+        }
+        self.state.lock().last_commit = Some((idempotency_key.clone(), reply.revision));
+        self.wait_until_visible().await?;
+        Ok(CommitResult { account, reply, position: Some(position), idempotency_key })
+    }
+
+    /// Returns the idempotency key and revision of the last [`Self::commit`].
+    pub(crate) fn last_commit(&self) -> Option<(String, u64)> {
+        self.state.lock().last_commit.clone()
+    }
+
+    fn dry_run(
+        &self,
+        view: &View,
+        account: AccountId,
+        envelope: Envelope,
+    ) -> Result<ReplyBox, ServiceError> {
+        /// After every real index, with room for the offset that a migrated account adds.
+        const INDEX: u64 = u64::MAX / 2;
+        let mut state = view.groups.get(&view.group_of(account)?.0).cloned().ok_or_else(|| {
+            ServiceError::new(Reason::ValidationError, "the account's group is not here")
+        })?;
+        let envelope = Envelope { request_id: String::new(), ..envelope };
+        Ok(state.apply(INDEX, self.now().0, &envelope).outcome.into_result()?)
+    }
+
+    /// Commits an operator's command to the directory, and waits until this node serves it.
+    /// `caller` comes from [`Self::confirm`].
+    pub async fn commit_to_directory(
+        &self,
+        caller: &Caller,
+        command: Command,
+    ) -> Result<CommitResult, ServiceError> {
+        let idempotency_key = self.next_idempotency_key()?;
+        let envelope = Envelope {
+            request_id: scoped_key(caller, &idempotency_key),
+            caller: Some(caller.reference.clone()),
+            command: Some(command),
+            ..Envelope::default()
+        };
+        let submitted = self.submit(GroupId::DIRECTORY, &envelope).await;
+        let (position, reply) =
+            submitted.map_err(|error| with_client_key(error, &envelope, &idempotency_key))?;
+        self.wait_until_visible().await?;
+        let account = Arc::clone(&caller.state);
+        Ok(CommitResult { account, reply, position: Some(position), idempotency_key })
+    }
+
+    /// Submits an envelope to the group of `account`, following the account if it is migrated.
+    /// Idempotency records migrate with it, so nothing is applied twice.
+    ///
+    /// # Errors
+    /// As for [`Self::submit`].
+    pub async fn submit_to_account(
+        &self,
+        account: AccountId,
+        envelope: &Envelope,
+    ) -> Result<(LogPosition, ReplyBox), ServiceError> {
+        let cluster = self.cluster()?;
+        loop {
+            let group = cluster.views.load().group_of(account)?;
+            match self.submit(group, envelope).await {
+                Err(error)
+                    if error.reason == Reason::NotReady
+                        && self.forward_target().is_none()
+                        && !self.remaining().is_zero() =>
+                {
+                    cluster.wait_for_migration(account, group, self.remaining()).await;
+                }
+                Ok(committed) => {
+                    // A node must also know of the migration to look in the right group.
+                    let view = cluster.views.load();
+                    if view.directory.account(account).is_some_and(|entry| entry.epoch > 0) {
+                        self.state.lock().committed.join(&view.positions_of(&[GroupId::DIRECTORY]));
+                    }
+                    return Ok(committed);
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Submits an envelope to `group` together with the audit record. It neither authorizes the
+    /// command nor waits until it is visible: prefer [`Self::commit`].
+    ///
+    /// A node that does not vote in the group forwards the whole request instead, because voters
+    /// do not trust it to have authenticated the client.
+    ///
+    /// # Errors
+    /// As for [`Self::api`] and [`Self::commit`].
+    pub async fn submit(
+        &self,
+        group: GroupId,
+        envelope: &Envelope,
+    ) -> Result<(LogPosition, ReplyBox), ServiceError> {
+        let cluster = self.cluster()?;
+        forks::check(cluster, group)?;
+        let is_system = envelope.caller.as_ref().is_some_and(|c| c.kind == caller_kind::SYSTEM);
+        if !is_system && cluster.group(group).is_none() {
+            return Err(self.forward_to(group));
+        }
+        let entry = if is_system { envelope.to_bytes() } else { self.audit.log_entry(envelope)? };
+        let proposal = Proposal { entry, is_system, is_idempotent: !envelope.request_id.is_empty() };
+        self.state.lock().has_proposed = true;
+        let (index, outcome) = cluster.submit(group, &proposal, self.remaining()).await?;
+        self.audit.note("position", format_args!("{group}:{index}"));
+        let reply = outcome.into_result()?;
+        self.audit.note("revision", reply.revision);
+        self.state.lock().committed.advance(cluster.origin(group), index);
+        Ok((LogPosition { group, index }, reply))
+    }
+
+    /// Waits until this node's view includes the request's commits, unless the propagation model
+    /// makes staleness at this node deliberate.
+    pub async fn wait_until_visible(&self) -> Result<(), ServiceError> {
+        let cluster = &self.api.cluster;
+        let committed = self.state.lock().committed.clone();
+        if cluster.propagation_delay.setting().0 == Model::Settled {
+            Box::pin(wait_for_all_nodes(cluster, &committed, self.remaining())).await
+        } else if self.reads_own_writes() {
+            self.wait_for_write(&committed).await
+        } else {
+            Ok(())
+        }
+    }
+
+    pub(crate) fn reads_own_writes(&self) -> bool {
+        let is_requested = self.state.lock().options.read_your_writes;
+        is_requested || !self.api.cluster.propagation_delay.is_active()
+    }
+
+    pub(crate) async fn wait_for_write(&self, positions: &Clock) -> Result<(), ServiceError> {
+        let waited = wait_for_positions(&self.api.cluster, positions, self.remaining()).await;
+        waited.map_err(|mut error| {
+            error.message = format!("the change was committed, but {}", error.message);
+            error
+        })
+    }
+
+    /// Declares that the request changes a resource of `kind`. [`Self::commit`] does this itself;
+    /// a handler that may be forwarded before it gets there calls it first.
+    pub fn changes_resource(&self, kind: ResourceKind) {
+        let model = self.api.cluster.propagation_delay.setting().0;
+        if model == Model::AwsLike && READ_BACK_BY_AWS_CLIENTS.contains(&kind) {
+            self.state.lock().options.read_your_writes = true;
+        }
+    }
+
+    /// Returns a consistency token that covers the request's commits; `None` if there were none.
+    pub fn commit_token(&self) -> Result<Option<String>, ServiceError> {
+        let committed = self.state.lock().committed.clone();
+        if committed.iter().next().is_none() {
+            return Ok(None);
+        }
+        let token = self.api.cluster.token(&self.api.cluster.views.load(), committed)?;
+        self.audit.note("token", &token);
+        Ok(Some(token))
+    }
+
+    /// Includes `positions` in [`Self::commit_token`] and [`Self::wait_until_visible`], for a write
+    /// that does not go through a Raft group.
+    pub fn add_committed(&self, positions: &Clock) {
+        self.state.lock().committed.join(positions);
+    }
+
+    /// Keeps the commits so far out of [`Self::commit_token`]. The response to a failed sign-in
+    /// must not reveal, by a token or by waiting for one, that the attempt was counted.
+    pub fn conceal_commits(&self) {
+        self.state.lock().committed = Clock::default();
+    }
+
+    /// Makes the pipeline finish the request even if the client disconnects. Call it before a side
+    /// effect that does not go through [`Self::submit`], so that the effect is always recorded.
+    pub fn run_to_completion(&self) {
+        self.state.lock().has_proposed = true;
+    }
+
+    /// Returns the idempotency key for the request's next command: the client's own, one derived
+    /// from the SDK's invocation id or the forwarded signature, or else a random one.
+    ///
+    /// # Errors
+    /// `ValidationError` if the client's key is too long.
+    pub fn next_idempotency_key(&self) -> Result<String, ServiceError> {
+        let state = &mut *self.state.lock();
+        let given = &state.options.idempotency_key;
+        if given.len() > REQUEST_ID_BYTES_MAX {
+            let message = format!("The request id is longer than {REQUEST_ID_BYTES_MAX} bytes.");
+            return Err(ServiceError::new(Reason::ValidationError, message));
+        }
+        if !given.is_empty() {
+            return Ok(given.clone());
+        }
+        state.derived_keys += 1;
+        Ok(match &state.retry_key {
+            Some(key) => format!("signed-{key}-{}", state.derived_keys),
+            None => format!("random-{}", hex::encode(self.random_id())),
+        })
+    }
+}
+
+/// Returns the name of an idempotency record. Keys are scoped to the principal, so that nobody can
+/// use up another's; all sessions of a role share a scope.
+pub fn scoped_key(caller: &Caller, idempotency_key: &str) -> String {
+    let principal = &caller.resolved.principal;
+    // A federated user's id begins with the account id, which is also the root user's id.
+    let scope = match principal.kind {
+        PrincipalKind::FederatedUser => &principal.user_id,
+        _ => principal.user_id.split(':').next().unwrap_or_default(),
+    };
+    payload_hash(format!("request v1\0{scope}\0{idempotency_key}").as_bytes())
+}
+
+/// Replaces the scoped key in an error message with the key that the client knows.
+fn with_client_key(mut error: ServiceError, envelope: &Envelope, key: &str) -> ServiceError {
+    error.message = error.message.replace(&envelope.request_id, key);
+    error
+}
+
+/// Encodes the caller's condition keys for the log, where the command is authorized again. The
+/// root user has no policies that could refer to them.
+fn encoded_condition_keys(caller: &Caller) -> Bytes {
+    if caller.reference.kind == caller_kind::ROOT {
+        return Bytes::new();
+    }
+    match &caller.organization {
+        Some(organization) => encode_context(&needs::within(caller.context.clone(), organization)),
+        None => encode_context(&caller.context),
+    }
+}

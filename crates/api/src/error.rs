@@ -1,0 +1,147 @@
+//! The error type of every handler.
+
+use core::fmt;
+
+use tidegate_authn::AuthnError;
+use tidegate_aws_protocol::{AwsError, Code};
+use tidegate_model::Rejection;
+use tidegate_service::{Reason, ServiceError};
+
+/// A failed request, in the form of each protocol. AWS protocols report an error code, and gRPC
+/// reports a [`Reason`]; whichever the error was created with determines the other.
+#[derive(Clone, Debug)]
+pub struct ApiError(Box<Forms>);
+
+#[derive(Clone, Debug)]
+struct Forms {
+    aws: AwsError,
+    service: ServiceError,
+}
+
+impl ApiError {
+    /// Creates an error from an AWS error code.
+    pub fn new(code: Code, message: impl Into<String>) -> Self {
+        AwsError::new(code, message).into()
+    }
+
+    /// Creates a `ValidationError`.
+    pub fn invalid(message: impl Into<String>) -> Self {
+        ServiceError::new(Reason::ValidationError, message).into()
+    }
+
+    /// Creates the error for a request that exceeds a concurrency limit.
+    pub fn throttled() -> Self {
+        Self(Box::new(Forms {
+            aws: AwsError::new(Code::Throttling, "Rate exceeded"),
+            service: ServiceError::new(Reason::Overloaded, "too many requests are in progress"),
+        }))
+    }
+
+    /// Logs a server-side bug and creates an error that does not reveal it.
+    pub fn internal(cause: impl fmt::Display) -> Self {
+        tracing::error!(%cause, "request failed with an internal error");
+        Self::new(
+            Code::InternalFailure,
+            "The request processing has failed because of an unknown error, exception or failure.",
+        )
+    }
+
+    /// Returns the error as AWS protocols report it.
+    pub fn aws(&self) -> &AwsError {
+        &self.0.aws
+    }
+
+    /// Returns the error as gRPC and the console report it.
+    pub fn service(&self) -> &ServiceError {
+        &self.0.service
+    }
+
+    /// Returns the service-specific exception name, which `CloudTrail` errors have.
+    pub fn exception(&self) -> Option<&str> {
+        let detail = self.0.service.details.iter().find(|(key, _)| *key == "exception");
+        detail.map(|(_, name)| name.as_str())
+    }
+}
+
+impl fmt::Display for ApiError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.0.service.message)
+    }
+}
+
+impl core::error::Error for ApiError {}
+
+impl From<ServiceError> for ApiError {
+    fn from(service: ServiceError) -> Self {
+        Self(Box::new(Forms { aws: service.clone().into(), service }))
+    }
+}
+
+impl From<Rejection> for ApiError {
+    fn from(rejection: Rejection) -> Self {
+        ServiceError::from(rejection).into()
+    }
+}
+
+impl From<AuthnError> for ApiError {
+    fn from(error: AuthnError) -> Self {
+        Self(Box::new(Forms { aws: error.clone().into(), service: error.into() }))
+    }
+}
+
+impl From<AwsError> for ApiError {
+    fn from(aws: AwsError) -> Self {
+        let mut service = ServiceError::new(reason(aws.code), aws.message.clone());
+        service.denial.clone_from(&aws.denial);
+        Self(Box::new(Forms { aws, service }))
+    }
+}
+
+impl From<ApiError> for ServiceError {
+    fn from(error: ApiError) -> Self {
+        error.0.service
+    }
+}
+
+/// Maps an AWS error code to the closest gRPC reason.
+fn reason(code: Code) -> Reason {
+    match code {
+        Code::AccessDenied => Reason::AccessDenied,
+        Code::ConcurrentModification => Reason::ConcurrentModification,
+        Code::DeleteConflict => Reason::DeleteConflict,
+        Code::EntityAlreadyExists => Reason::EntityAlreadyExists,
+        Code::EntityTemporarilyUnmodifiable => Reason::EntityTemporarilyUnmodifiable,
+        Code::ExpiredToken | Code::ExpiredTokenException => Reason::ExpiredToken,
+        Code::IncompleteSignature => Reason::IncompleteSignature,
+        Code::InvalidAuthenticationCode => Reason::InvalidAuthenticationCode,
+        Code::InvalidClientTokenId => Reason::InvalidClientTokenId,
+        Code::LimitExceeded | Code::PackedPolicyTooLarge => Reason::LimitExceeded,
+        Code::MalformedPolicyDocument => Reason::MalformedPolicyDocument,
+        Code::MissingAuthenticationToken => Reason::MissingAuthenticationToken,
+        Code::NoSuchEntity => Reason::NoSuchEntity,
+        Code::PasswordPolicyViolation => Reason::PasswordPolicyViolation,
+        Code::RequestEntityTooLarge => Reason::TooLarge,
+        Code::ServiceUnavailable => Reason::NotReady,
+        Code::SignatureDoesNotMatch => Reason::SignatureDoesNotMatch,
+        Code::Throttling => Reason::Overloaded,
+        Code::UnmodifiableEntity => Reason::UnmodifiableEntity,
+        other => match other.row() {
+            (_, 403, _) => Reason::AccessDenied,
+            (_, _, true) => Reason::ValidationError,
+            (_, _, false) => Reason::Internal,
+        },
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn both_forms_agree_on_whose_fault_it_is() {
+        for code in Code::ALL.iter().filter(|code| **code != Code::Throttling) {
+            let round_trip = AwsError::from(ApiError::new(*code, "why").service().clone());
+            assert_eq!(round_trip.code.row().2, code.row().2, "{code:?}");
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The peer protocol's representation of forwarded HTTP requests and responses.
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use bytes::Bytes;
+use futures::stream;
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, request::Parts};
+use http_body::Frame;
+use http_body_util::{BodyExt as _, Full, StreamBody};
+use tidegate_proto::peer::v1::{Arrival, CarriedCall, CarryResponse, Door, Header};
+use tonic::{Status, body::Body};
+
+use super::Redirect;
+use crate::request::{Forwarded, Protocol, RequestHead, Source};
+
+fn encode_headers(headers: &HeaderMap) -> Vec<Header> {
+    let encode = |(name, value): (&HeaderName, &HeaderValue)| Header {
+        name: name.as_str().to_owned(),
+        value: Bytes::copy_from_slice(value.as_bytes()),
+    };
+    headers.iter().map(encode).collect()
+}
+
+fn decode_headers(headers: Vec<Header>) -> Option<HeaderMap> {
+    let mut map = HeaderMap::try_with_capacity(headers.len()).ok()?;
+    for Header { name, value } in headers {
+        let name = HeaderName::from_bytes(name.as_bytes()).ok()?;
+        map.try_append(name, HeaderValue::from_maybe_shared(value).ok()?).ok()?;
+    }
+    Some(map)
+}
+
+/// Encodes a request exactly as the client sent it.
+pub fn encode_request(head: &RequestHead, body: Bytes, arrival: Option<Arrival>) -> CarriedCall {
+    let protocol = match head.protocol {
+        Protocol::Aws => Door::Aws,
+        Protocol::Grpc => Door::Grpc,
+        Protocol::Browser => Door::SignIn,
+    };
+    CarriedCall {
+        door: protocol.into(),
+        method: head.parts.method.as_str().to_owned(),
+        uri: head.parts.uri.to_string(),
+        headers: encode_headers(&head.parts.headers),
+        body,
+        source: head.source.address.to_string(),
+        arrival,
+    }
+}
+
+/// A request that another node forwarded to this one.
+#[derive(Debug)]
+pub struct ForwardedRequest {
+    /// The front end that it is for.
+    pub protocol: Protocol,
+    /// The HTTP method, URI and headers.
+    pub parts: Parts,
+    /// The body.
+    pub body: Bytes,
+    /// The client, as the forwarding node reports it.
+    pub source: Source,
+}
+
+/// Reverses [`encode_request`]. `region` is that of the forwarding node. Returns `None` if the
+/// request is malformed.
+pub fn decode_request(request: CarriedCall, region: String) -> Option<ForwardedRequest> {
+    let protocol = match request.door() {
+        Door::Aws => Protocol::Aws,
+        Door::Grpc => Protocol::Grpc,
+        Door::SignIn => Protocol::Browser,
+        Door::Unspecified => return None,
+    };
+    let builder = Request::builder().method(request.method.as_bytes()).uri(request.uri.as_bytes());
+    let (mut parts, ()) = builder.body(()).ok()?.into_parts();
+    parts.headers = decode_headers(request.headers)?;
+    let source = Source {
+        address: request.source.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
+        tls: "".into(),
+        connection: None,
+        forwarded: Some(Forwarded { region, arrival: request.arrival }),
+    };
+    Some(ForwardedRequest { protocol, parts, body: request.body, source })
+}
+
+/// Encodes this node's response to a forwarded request.
+///
+/// # Errors
+/// The body's error.
+pub async fn encode_response<B: http_body::Body>(
+    response: Response<B>,
+) -> Result<CarryResponse, B::Error> {
+    let (parts, body) = response.into_parts();
+    let collected = body.collect().await?;
+    Ok(CarryResponse {
+        status: u32::from(parts.status.as_u16()),
+        headers: encode_headers(&parts.headers),
+        trailers: collected.trailers().map(encode_headers).unwrap_or_default(),
+        body: collected.to_bytes(),
+        group: parts.extensions.get().map(|Redirect(group)| group.0),
+    })
+}
+
+/// A voter's response to a request that this node forwarded.
+#[derive(Debug)]
+pub struct ForwardedResponse {
+    /// The HTTP status.
+    pub status: StatusCode,
+    /// The headers.
+    pub headers: HeaderMap,
+    /// The body.
+    pub body: Bytes,
+    /// The trailers, which only gRPC has.
+    pub trailers: HeaderMap,
+}
+
+impl ForwardedResponse {
+    /// Reverses [`encode_response`]. Returns `None` if the response is malformed.
+    pub fn decode(response: CarryResponse) -> Option<Self> {
+        Some(Self {
+            status: StatusCode::from_u16(u16::try_from(response.status).ok()?).ok()?,
+            headers: decode_headers(response.headers)?,
+            body: response.body,
+            trailers: decode_headers(response.trailers)?,
+        })
+    }
+
+    /// Converts it to a plain HTTP response.
+    pub fn into_http(self) -> Response<Full<Bytes>> {
+        let mut response = Response::new(Full::new(self.body));
+        (*response.status_mut(), *response.headers_mut()) = (self.status, self.headers);
+        response
+    }
+
+    /// Converts it to a gRPC response.
+    pub fn into_grpc(self) -> Response<Body> {
+        let data = (!self.body.is_empty()).then(|| Frame::data(self.body));
+        let trailers = (!self.trailers.is_empty()).then(|| Frame::trailers(self.trailers));
+        // An error is a trailers-only response, which must not be followed by any frame.
+        let body = if data.is_none() && trailers.is_none() {
+            Body::empty()
+        } else {
+            let frames = data.into_iter().chain(trailers).map(Ok::<_, Status>);
+            Body::new(StreamBody::new(stream::iter(frames)))
+        };
+        let mut response = Response::new(body);
+        (*response.status_mut(), *response.headers_mut()) = (self.status, self.headers);
+        response
+    }
+}

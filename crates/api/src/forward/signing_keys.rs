@@ -1,0 +1,89 @@
+//! Lets a read replica verify signatures without holding secrets.
+//!
+//! A voter verifies one request for the replica and returns the signing keys derived for that
+//! access key, region and service. They expire within a few days.
+
+use std::{collections::BTreeSet, time::Duration};
+
+use tidegate_audit_log::DAY_MILLIS;
+use tidegate_authn::{Presented, Secret, SigningKey, amz_date};
+use tidegate_cluster::{Cluster, peers::CallError};
+use tidegate_policy::UnixMillis;
+use tidegate_proto::peer::v1::{CarriedCall, DayKey, GrantRequest};
+use tidegate_replica::GroupId;
+use tidegate_service::{Reason, ServiceError};
+
+use super::ATTEMPT_TIMEOUT;
+use crate::state::Api;
+
+/// The number of days after today for which a replica gets signing keys.
+const DAYS_AHEAD: u64 = 2;
+
+/// Derives the signing keys for a verified signature: those of its date, today and the next days.
+/// Returns `None` if this node does not hold the secret either.
+pub fn derive(cluster: &Cluster, signature: &Presented) -> Option<Vec<DayKey>> {
+    let (view, id) = (cluster.views.load(), &signature.access_key_id);
+    let stored = view.account(view.directory.account_of_key(id)?).ok()?.access_key(id)?;
+    let secret = cluster.cluster_key.open_secret(id, &stored.sealed_secret).ok()?;
+    let secret = Secret::new(String::from_utf8(secret).ok()?);
+    let now = cluster.platform.real_wall().0;
+    let date = |days: u64| amz_date(UnixMillis(now + days * DAY_MILLIS)).chars().take(8).collect();
+    let mut dates: BTreeSet<String> = (0..=DAYS_AHEAD).map(date).collect();
+    dates.insert(signature.date.clone());
+    let key = |date: String| {
+        let key = SigningKey::bytes_of(&secret, &date, &signature.region, &signature.service);
+        DayKey { date, key: key.into() }
+    };
+    Some(dates.into_iter().map(key).collect())
+}
+
+/// Returns the Raft group of an access key's account, and the key's creation time.
+fn locate(cluster: &Cluster, id: &str) -> Option<(GroupId, u64)> {
+    let view = cluster.views.load();
+    let account = view.directory.account_of_key(id)?;
+    let stored = view.account(account).ok()?.access_key(id)?;
+    Some((view.group_of(account).ok()?, stored.created))
+}
+
+/// Has a voter verify `request`, and caches the signing keys that it returns.
+pub(crate) async fn fetch(
+    api: &Api,
+    signature: &Presented,
+    request: CarriedCall,
+    timeout: Duration,
+) -> Result<(), ServiceError> {
+    let cluster = &api.cluster;
+    let (group, created) = locate(cluster, &signature.access_key_id).unwrap_or_default();
+    let deadline = cluster.platform.monotonic() + timeout;
+    let mut cause = "no voter was reached".to_owned();
+    for node in super::voters(cluster, group, None) {
+        let remaining = deadline.saturating_sub(cluster.platform.monotonic());
+        if remaining.is_zero() {
+            break;
+        }
+        let request = GrantRequest { call: Some(request.clone()) };
+        let grant =
+            cluster.peers.call(node, remaining.min(ATTEMPT_TIMEOUT), |mut client| async move {
+                client.grant(request).await
+            });
+        match grant.await {
+            Ok(response) => {
+                for key in &response.keys {
+                    api.signing_keys.grant(signature, &key.date, created, &key.key);
+                }
+                return Ok(());
+            }
+            Err(CallError::Status(status)) if status.code() == tonic::Code::Unauthenticated => {
+                let message = "the signature does not match the request";
+                return Err(ServiceError::new(Reason::SignatureDoesNotMatch, message));
+            }
+            Err(error) => cause = format!("{node}: {error}"),
+        }
+    }
+    let message = format!(
+        "this node holds no secrets, has not verified access key {} in the last days, and can't \
+         ask a voter now: {cause}",
+        signature.access_key_id
+    );
+    Err(ServiceError::new(Reason::NotReady, message).with("node", cluster.me))
+}

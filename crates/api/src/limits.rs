@@ -1,0 +1,99 @@
+//! Bounds on the work that clients can cause.
+
+mod attempts;
+mod parser_pool;
+mod queues;
+
+use std::{net::IpAddr, sync::Arc, time::Duration};
+
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, LengthLimitError, Limited};
+use tidegate_aws_protocol::Code;
+use tidegate_cluster::Cluster;
+use tidegate_net::{
+    connection_limiter::ConnectionLimiter,
+    fair_limiter::{FairLimiter, FairQueue},
+};
+
+pub use self::{
+    attempts::Attempts,
+    parser_pool::ParserPool,
+    queues::{Cancellation, WorkQueues},
+};
+use crate::error::ApiError;
+
+/// One account may use at most this fraction (1/n) of `limits.calls_max`.
+const ACCOUNT_FRACTION: usize = 4;
+/// How long the body of a signed request may take to arrive.
+pub const BODY_TIMEOUT: Duration = Duration::from_secs(30);
+/// How long the body of an unsigned request may take to arrive.
+pub const UNSIGNED_BODY_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The limits of one node.
+#[derive(Debug)]
+pub struct Limits {
+    /// Request bodies that are still arriving, by source address.
+    bodies: Arc<ConnectionLimiter>,
+    /// Requests in progress, by account.
+    pub(crate) requests: Arc<FairLimiter>,
+    /// CPU-bound work.
+    pub queues: WorkQueues,
+    /// Backups in progress.
+    pub backups: FairQueue,
+    /// Password hashing for authenticated callers, which also takes a lot of memory.
+    pub password_hashes: FairQueue,
+    /// Parsing of unauthenticated input.
+    pub parsers: ParserPool,
+    /// Failed guesses of MFA codes and passwords.
+    pub attempts: Attempts,
+}
+
+impl Limits {
+    pub(crate) fn new(cluster: &Cluster) -> Self {
+        let requests_max = cluster.config.limits.calls_max;
+        Self {
+            bodies: ConnectionLimiter::new(requests_max),
+            requests: FairLimiter::new((requests_max / ACCOUNT_FRACTION).max(1)),
+            queues: WorkQueues::new(Arc::clone(&cluster.platform)),
+            backups: FairQueue::default(),
+            password_hashes: FairQueue::default(),
+            parsers: ParserPool::default(),
+            attempts: Attempts::default(),
+        }
+    }
+
+    /// Reads a request body of at most `bytes_max` bytes.
+    ///
+    /// # Errors
+    /// `RequestEntityTooLarge`; `MalformedInput` if the body is cut short or `timeout` expires;
+    /// `Throttling` if too many bodies are arriving and this one is evicted.
+    pub async fn read_body<B>(
+        &self,
+        body: B,
+        source: IpAddr,
+        bytes_max: usize,
+        timeout: Duration,
+    ) -> Result<Bytes, ApiError>
+    where
+        B: http_body::Body<Data = Bytes>,
+        B::Error: Into<Box<dyn core::error::Error + Send + Sync>>,
+    {
+        let slot = self.bodies.take(source).ok_or_else(ApiError::throttled)?;
+        let malformed = |message: String| ApiError::new(Code::MalformedInput, message);
+        tokio::select! {
+            biased;
+            collected = Limited::new(body, bytes_max).collect() => match collected {
+                Ok(collected) => Ok(collected.to_bytes()),
+                Err(error) if error.is::<LengthLimitError>() => Err(ApiError::new(
+                    Code::RequestEntityTooLarge,
+                    format!("a body of more than {bytes_max} bytes is too large"),
+                )),
+                Err(error) => Err(malformed(format!("the body is incomplete: {error}"))),
+            },
+            () = slot.gone() => Err(ApiError::throttled()),
+            () = tokio::time::sleep(timeout) => {
+                Err(malformed("the body did not arrive in time".to_owned()))
+            }
+        }
+    }
+}

@@ -1,0 +1,17 @@
+//! The handlers: one function per operation, whichever protocols expose it.
+#![expect(clippy::unused_async, reason = "every handler has the same asynchronous signature")]
+
+pub(crate) mod admin;
+pub(crate) mod audit;
+pub(crate) mod cloudtrail;
+pub(crate) mod decision;
+pub mod federation;
+pub(crate) mod hardware_tokens;
+pub(crate) mod iam;
+pub(crate) mod mfa_codes;
+pub(crate) mod propagation;
+pub(crate) mod quarantine;
+pub mod sign_in;
+pub(crate) mod sts;
+pub mod wire;
+pub(crate) mod workload;

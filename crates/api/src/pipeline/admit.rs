@@ -1,0 +1,149 @@
+//! The checks that precede authentication.
+
+use std::{net::IpAddr, time::Duration};
+
+use bytes::Bytes;
+use http::{HeaderName, header::AUTHORIZATION, request::Parts};
+use tidegate_authn::Session;
+use tidegate_service::{Reason, ServiceError, unknown_key};
+
+use crate::{
+    consistency::{Consistency, parse_tokens, wait_for_positions},
+    context::Context,
+    error::ApiError,
+    limits::{BODY_TIMEOUT, UNSIGNED_BODY_TIMEOUT},
+    request::{AT_LEAST_HEADER, Protocol, TOKEN_HEADER, claimed_access_key, header},
+    state::Api,
+};
+
+/// `eventual`, `strong`, `read-your-writes` or `bounded:MILLISECONDS`.
+const CONSISTENCY_HEADER: &str = "x-tidegate-consistency";
+/// In a response, one token that covers all of the request's tokens, if it had several.
+const JOINED_HEADER: HeaderName = HeaderName::from_static("x-tidegate-joined");
+/// Consistency tokens in one request.
+const TOKENS_MAX: usize = 32;
+/// The body of a request with an unknown key is discarded. A client that is still sending would
+/// miss the response, so it is read for this long, up to [`DISCARD_BYTES`].
+const DISCARD_TIMEOUT: Duration = Duration::from_secs(1);
+const DISCARD_BYTES: usize = 64 << 10;
+
+/// Checks that the node is ready, reads the consistency options, and waits for the request's
+/// consistency tokens: the caller's key may have been created just now at another node.
+pub(super) async fn admit(api: &Api, cx: &Context) -> Result<(), ServiceError> {
+    let (cluster, head) = (&api.cluster, cx.head());
+    cluster.check_ready()?;
+    match head.protocol {
+        Protocol::Aws => {
+            let (consistency, read_your_writes) = consistency_mode(&head.parts)?;
+            cx.update_options(|options| {
+                options.consistency = consistency;
+                options.read_your_writes = read_your_writes;
+            });
+        }
+        // The mode is a field of the message.
+        Protocol::Grpc => {}
+        // The token is part of the session cookie.
+        Protocol::Browser => return Ok(()),
+    }
+    let Some(tokens) = tokens(&head.parts) else { return Ok(()) };
+    let count = tokens.split(',').count();
+    if count > TOKENS_MAX {
+        let message = format!("the request has more than {TOKENS_MAX} consistency tokens");
+        return Err(ServiceError::new(Reason::InvalidToken, message));
+    }
+    let positions = parse_tokens(cluster, tokens.split(',').map(str::trim))?;
+    Box::pin(wait_for_positions(cluster, &positions, cx.remaining())).await?;
+    // The union may span too many groups for one token.
+    if count > 1
+        && let Ok(joined) = cluster.token(&cluster.views.load(), positions)
+    {
+        cx.set_header(JOINED_HEADER, &joined);
+    }
+    Ok(())
+}
+
+fn tokens(parts: &Parts) -> Option<&str> {
+    let headers = &parts.headers;
+    headers.get(TOKEN_HEADER).or_else(|| headers.get(AT_LEAST_HEADER))?.to_str().ok()
+}
+
+/// Returns the consistency of reads, and whether read-your-writes is requested. The header takes
+/// precedence over the endpoint's path, such as `https://host:port/strong`.
+fn consistency_mode(parts: &Parts) -> Result<(Consistency, bool), ServiceError> {
+    let invalid = |message| Err(ServiceError::new(Reason::ValidationError, message));
+    let path = parts.uri.path();
+    let default = match path.trim_matches('/') {
+        "" => "eventual",
+        mode @ ("eventual" | "strong" | "read-your-writes") => mode,
+        _ => {
+            return invalid(format!(
+                "the path `{path}` is not `/`, `/eventual`, `/read-your-writes` or `/strong`"
+            ));
+        }
+    };
+    let mode = header(parts, CONSISTENCY_HEADER).unwrap_or(default).trim();
+    let bound = mode.strip_prefix("bounded:").and_then(|millis| millis.parse().ok());
+    match (mode, bound) {
+        ("eventual", _) => Ok((Consistency::Eventual, false)),
+        ("read-your-writes", _) => Ok((Consistency::Eventual, true)),
+        ("strong", _) => Ok((Consistency::Strong, false)),
+        (_, Some(millis)) => Ok((Consistency::Bounded(Duration::from_millis(millis)), false)),
+        (_, None) => invalid(format!(
+            "the consistency `{mode}` is not eventual, read-your-writes, strong or \
+             bounded:MILLISECONDS"
+        )),
+    }
+}
+
+/// Reads the body of an AWS request, which names the operation and so precedes [`run`](super::run).
+/// Only a request with a known access key may take long to send it.
+///
+/// # Errors
+/// `InvalidClientTokenId`, and the errors of [`read_body`](crate::limits::Limits::read_body). They
+/// are counted like other failures before authentication.
+pub async fn read_aws_body<B>(
+    api: &Api,
+    parts: &Parts,
+    body: B,
+    source: IpAddr,
+) -> Result<Bytes, ApiError>
+where
+    B: http_body::Body<Data = Bytes>,
+    B::Error: Into<Box<dyn core::error::Error + Send + Sync>>,
+{
+    let bytes_max = api.cluster.config.limits.message_bytes_max;
+    let result = match body_timeout(api, parts) {
+        Ok(timeout) => api.limits.read_body(body, source, bytes_max, timeout).await,
+        Err(error) => {
+            let discarded = api.limits.read_body(body, source, DISCARD_BYTES, DISCARD_TIMEOUT);
+            let _ = discarded.await;
+            Err(error.into())
+        }
+    };
+    result.inspect_err(|error| {
+        let access_key = claimed_access_key(parts);
+        api.audit_log.count_failure(&source.to_string(), access_key, error.aws().code);
+    })
+}
+
+fn body_timeout(api: &Api, parts: &Parts) -> Result<Duration, ServiceError> {
+    let (cluster, id) = (&api.cluster, claimed_access_key(parts));
+    if id.is_empty() || !parts.headers.contains_key(AUTHORIZATION) {
+        return Ok(UNSIGNED_BODY_TIMEOUT);
+    }
+    let view = cluster.views.load();
+    let account = view.directory.account_of_key(id).and_then(|account| view.account(account).ok());
+    let is_session = |token| {
+        Session::open_issued(&cluster.cluster_key, token, cluster.platform.wall().0).is_ok()
+    };
+    if account.is_some_and(|account| account.access_key(id).is_some())
+        || header(parts, "x-amz-security-token").is_some_and(is_session)
+    {
+        return Ok(BODY_TIMEOUT);
+    }
+    // The key may arrive with the positions that the tokens cover, or once the node is ready.
+    if tokens(parts).is_some() || cluster.check_ready().is_err() {
+        return Ok(UNSIGNED_BODY_TIMEOUT);
+    }
+    Err(unknown_key(id))
+}

@@ -1,0 +1,38 @@
+//! The table of operations: one row and one handler each.
+//!
+//! A row reads `Name => handler, Kind, Flag...;`. See [`Kind`](crate::Kind) and
+//! [`Flag`](crate::Flag) for what the pipeline does with each. `testdata/operations.txt` lists all
+//! rows, so a review shows every change to how an operation is authenticated or audited.
+
+pub mod aws;
+pub mod browser;
+pub mod cloudtrail;
+#[cfg(test)]
+mod coverage;
+pub mod rpc;
+#[cfg(test)]
+mod tests;
+
+use crate::operation::Operation;
+
+/// An operation and its handler.
+#[derive(Debug)]
+pub struct Route<H> {
+    /// The registry row.
+    pub operation: Operation,
+    /// The handler. Its type depends on how the operation's input and output are represented.
+    pub handler: H,
+}
+
+/// Builds an [`Operation`] from the columns of a row.
+macro_rules! operation {
+    ($service:ident, $name:ident, $kind:ident $(, $flag:ident $(($queue:ident))?)*) => {
+        $crate::Operation::new(
+            $crate::Service::$service,
+            stringify!($name),
+            $crate::Kind::$kind,
+            &[$($crate::Flag::$flag $(($crate::Queue::$queue))?),*],
+        )
+    };
+}
+use operation;

@@ -1,0 +1,144 @@
+//! A request as a front end hands it to the pipeline.
+
+use std::{
+    net::{IpAddr, Ipv4Addr},
+    sync::Arc,
+    time::Duration,
+};
+
+use bytes::Bytes;
+use http::{HeaderName, header::AUTHORIZATION, request::Parts, uri::Authority};
+use tidegate_net::{connection::PeerIdentity, connection_limiter::Slot};
+use tidegate_proto::peer::v1::Arrival;
+use tidegate_service::Caller;
+
+use crate::operation::Operation;
+
+/// In a request, consistency tokens that the response must cover, separated by commas. In a
+/// response, the token that covers it.
+pub const TOKEN_HEADER: HeaderName = HeaderName::from_static("x-tidegate-token");
+/// The name that gRPC clients use for [`TOKEN_HEADER`] in a request.
+pub const AT_LEAST_HEADER: HeaderName = HeaderName::from_static("x-tidegate-at-least");
+
+/// The wire protocol of a request. It determines what a signature covers and which front end
+/// receives the request if it is forwarded.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Protocol {
+    /// The AWS Query and JSON protocols.
+    Aws,
+    /// gRPC.
+    Grpc,
+    /// Sign-in forms and console pages.
+    Browser,
+}
+
+/// Where a request came from.
+#[derive(Clone, Debug)]
+pub struct Source {
+    /// The client's address.
+    pub address: IpAddr,
+    /// The TLS version and cipher suite; empty without TLS.
+    pub tls: Arc<str>,
+    /// The connection's slot in the listener's limit.
+    pub connection: Option<Arc<Slot>>,
+    /// Set if another node forwarded the request.
+    pub forwarded: Option<Forwarded>,
+}
+
+/// What a forwarding node reports about a request.
+#[derive(Clone, Debug)]
+pub struct Forwarded {
+    /// The region of the node that the client called.
+    pub region: String,
+    /// The event id, time and TLS details at that node.
+    pub arrival: Option<Arrival>,
+}
+
+impl Source {
+    /// Describes a client that is connected to this node.
+    pub fn direct(peer: Option<&PeerIdentity>) -> Self {
+        Self {
+            address: peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address),
+            tls: peer.map(|peer| Arc::clone(&peer.tls)).unwrap_or_default(),
+            connection: peer.and_then(|peer| peer.place.clone()),
+            forwarded: None,
+        }
+    }
+}
+
+/// Everything about a request except its body.
+#[derive(Debug)]
+pub struct RequestHead {
+    /// The wire protocol.
+    pub protocol: Protocol,
+    /// The operation's registry row.
+    pub operation: Operation,
+    /// The HTTP method, URI and headers.
+    pub parts: Parts,
+    /// Where it came from.
+    pub source: Source,
+    /// The request id that the response reports; empty if the protocol has none.
+    pub request_id: String,
+    /// How long the client waits, if it said so. The node's own limit applies too.
+    pub timeout: Option<Duration>,
+    /// The caller of a console session, whose cookie replaces a signature.
+    pub session: Option<Caller>,
+}
+
+impl RequestHead {
+    /// Creates a request without a request id, timeout or console session.
+    pub fn new(protocol: Protocol, operation: Operation, parts: Parts, source: Source) -> Self {
+        let request_id = String::new();
+        Self { protocol, operation, parts, source, request_id, timeout: None, session: None }
+    }
+
+    /// Returns true if another node forwarded the request. It is never forwarded again.
+    pub fn is_forwarded(&self) -> bool {
+        self.source.forwarded.is_some()
+    }
+}
+
+/// The body of a request.
+#[derive(Debug)]
+pub enum Payload {
+    /// Received completely.
+    Buffered(Bytes),
+    /// Still arriving. The pipeline reads it after verifying the headers, so a codec sees this
+    /// variant only for an operation with streaming input.
+    Streaming(tonic::body::Body),
+}
+
+impl Payload {
+    /// Returns the buffered body; empty for a stream.
+    pub fn bytes(&self) -> Bytes {
+        match self {
+            Self::Buffered(bytes) => bytes.clone(),
+            Self::Streaming(_) => Bytes::new(),
+        }
+    }
+}
+
+/// Returns the first value of a header. In HTTP/2, the host is the URI's authority.
+pub fn header<'p>(parts: &'p Parts, name: &str) -> Option<&'p str> {
+    let authority = parts.uri.authority().filter(|_| name == "host").map(Authority::as_str);
+    authority.or_else(|| parts.headers.get(name)?.to_str().ok())
+}
+
+/// Returns the values of a header joined by commas, as Signature Version 4 covers them.
+pub fn joined_header(parts: &Parts, name: &str) -> Option<String> {
+    if let ("host", Some(authority)) = (name, parts.uri.authority()) {
+        return Some(authority.as_str().to_owned());
+    }
+    let values: Option<Vec<&str>> =
+        parts.headers.get_all(name).iter().map(|value| value.to_str().ok()).collect();
+    values.filter(|values| !values.is_empty()).map(|values| values.join(","))
+}
+
+/// Returns the access key id that a request claims, without verifying it; empty if there is none.
+pub fn claimed_access_key(parts: &Parts) -> &str {
+    let header = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
+    // Most clients begin the header this way, and a prefix is cheaper than a search.
+    let usual = header.and_then(|text| text.strip_prefix("AWS4-HMAC-SHA256 Credential="));
+    let other = || Some(header.or(parts.uri.query())?.split_once("Credential=")?.1);
+    usual.or_else(other).and_then(|rest| rest.split(['/', '%']).next()).unwrap_or_default()
+}

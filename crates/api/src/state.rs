@@ -1,0 +1,76 @@
+//! The state that client requests share.
+
+use std::sync::Arc;
+
+use tidegate_audit_log::AuditLog;
+use tidegate_authn::SigningKeyCache;
+use tidegate_cluster::Cluster;
+use tidegate_controllers::Controllers;
+use tidegate_net::tls::TlsError;
+use tokio::sync::watch;
+
+use crate::{condition_keys::GlobalKeys, jwks_cache::JwksCache, limits::Limits, usage::Usage};
+
+/// The limits and caches for client requests, and handles to the layers below.
+///
+/// Handlers do not receive it directly: see [`Context::api`](crate::Context::api).
+pub struct Api {
+    /// Replicated state and routing.
+    pub cluster: Arc<Cluster>,
+    /// The controller state that administrative operations inspect.
+    pub controllers: Arc<Controllers>,
+    /// The audit log.
+    pub audit_log: Arc<AuditLog>,
+    /// Concurrency limits and work queues.
+    pub limits: Limits,
+    /// Derived Signature Version 4 signing keys.
+    pub signing_keys: SigningKeyCache,
+    /// The public keys of OIDC providers.
+    pub jwks: JwksCache,
+    /// The condition keys that all requests in the current second share.
+    pub global_keys: GlobalKeys,
+    /// Last-used data that has not been written yet.
+    pub usage: Arc<Usage>,
+    is_shut_down: watch::Sender<bool>,
+}
+
+impl Api {
+    /// Creates the state from the cluster's configuration.
+    ///
+    /// # Errors
+    /// The CA bundle for identity providers cannot be read.
+    pub fn new(
+        cluster: Arc<Cluster>,
+        controllers: Arc<Controllers>,
+        audit_log: Arc<AuditLog>,
+    ) -> Result<Self, TlsError> {
+        Ok(Self {
+            limits: Limits::new(&cluster),
+            signing_keys: SigningKeyCache::default(),
+            jwks: JwksCache::new(&cluster.config.federation, Arc::clone(&cluster.platform))?,
+            global_keys: GlobalKeys::default(),
+            usage: Arc::default(),
+            is_shut_down: watch::Sender::new(false),
+            cluster,
+            controllers,
+            audit_log,
+        })
+    }
+
+    /// Cancels the writes that are still running after their clients disconnected.
+    pub fn shutdown(&self) {
+        self.is_shut_down.send_replace(true);
+    }
+
+    /// Resolves once [`Self::shutdown`] has been called.
+    pub(crate) async fn stopped(&self) {
+        // The sender is a field of `self`, so waiting cannot fail.
+        let _ = self.is_shut_down.subscribe().wait_for(|is_shut_down| *is_shut_down).await;
+    }
+}
+
+impl core::fmt::Debug for Api {
+    fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
+        f.debug_struct("Api").field("node", &self.cluster.me).finish_non_exhaustive()
+    }
+}
