@@ -1,133 +1,203 @@
-//! The front door for unmodified AWS clients: the Query protocol of IAM and STS over HTTP/1.1 and HTTP/2.
+//! The front end for unmodified AWS clients: the Query protocol of IAM and STS, and `CloudTrail`'s
+//! JSON protocol, on one listener.
 
-#[cfg(test)]
-mod accounting;
-mod admit;
-mod answer;
-mod call;
-mod cloudtrail;
-mod federation;
-mod handlers;
-mod headers;
-mod recorded;
+mod json;
+mod query;
 
-use std::{convert::Infallible, io, sync::Arc, time::Duration};
+use std::{io, sync::Arc, time::Duration};
 
-use futures::{FutureExt as _, Stream, StreamExt as _};
-use http::{Request, Response};
+use bytes::Bytes;
+use futures::Stream;
+use http::{
+    HeaderName, HeaderValue, Method, Request, Response, StatusCode, header, request::Parts,
+};
 use http_body_util::Full;
-use hyper::{body::Incoming, service::service_fn};
-use hyper_util::{
-    rt::{TokioExecutor, TokioIo, TokioTimer},
-    server::conn::auto::Builder,
+use hyper::body::Incoming;
+use tidegate_api::{
+    Api, ApiError, Context, Operation, Service,
+    authenticate::read_aws_signature,
+    forward::Redirect,
+    ops::federation,
+    pipeline::{self, Codec, Outcome},
+    request::{Payload, Protocol, RequestHead, Source, TOKEN_HEADER},
 };
-use tokio::{
-    sync::{Semaphore, watch},
-    task::JoinSet,
-};
-use tonic::transport::server::Connected;
-
-pub(crate) use self::{
-    call::{carried, from_console, verified},
-    headers::SHOWN_CALLER,
-};
-pub(crate) use tidegate_api::{
-    authenticate::GLOBAL,
-    ops::{federation::provider_name, sts::packed_percent},
-};
-use tidegate_cluster::cluster::Cluster;
 use tidegate_net::{
     connection::{Accepted, PeerIdentity},
-    platform::BoxFuture,
+    platform::random_id,
+    telemetry::trace,
 };
+use tidegate_service::ServiceError;
+use tokio::sync::{Semaphore, watch};
+use tracing::Instrument as _;
 
-/// Bytes of a request's headers. A session token has some hundred, and session policies up to some thousand more.
-const HEADERS_BYTES_MAX: u32 = 64 << 10;
-/// Bytes that HTTP/1.1 buffers of one connection.
-const BUFFER_BYTES_MAX: usize = 128 << 10;
-/// How long the headers of a request may take to arrive, and how long a connection may idle before its next one.
-const HEADERS_WAIT_MAX: Duration = Duration::from_secs(60);
-/// Calls under way at once on one HTTP/2 connection.
-const STREAMS_MAX: u32 = 128;
+use self::{json::JsonCodec, query::QueryCodec};
+use crate::{http_server, state::Frontend};
 
-type Body = Full<bytes::Bytes>;
+type HttpResponse = Response<Full<Bytes>>;
 
-fn builder() -> Builder<TokioExecutor> {
-    let mut builder = Builder::new(TokioExecutor::new());
-    builder
-        .http1()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEADERS_WAIT_MAX)
-        .max_buf_size(BUFFER_BYTES_MAX);
-    builder
-        .http2()
-        .timer(TokioTimer::new())
-        .max_header_list_size(HEADERS_BYTES_MAX)
-        .max_concurrent_streams(STREAMS_MAX)
-        .keep_alive_interval(Some(Duration::from_secs(30)))
-        .keep_alive_timeout(Duration::from_secs(20));
-    builder
-}
+/// The request headers that SDKs in browsers send.
+const PREFLIGHT_HEADERS: &str = "authorization, content-type, x-amz-date, x-amz-security-token, \
+    x-amz-content-sha256, x-amz-user-agent, amz-sdk-invocation-id, amz-sdk-request, \
+    x-tidegate-consistency, x-tidegate-token";
 
-/// Serves clients of AWS until the node stops.
-pub(crate) async fn serve(
-    cluster: Arc<Cluster>,
+/// Serves AWS clients until the node stops.
+pub async fn serve(
+    frontend: Arc<Frontend>,
     incoming: impl Stream<Item = io::Result<Accepted>> + Send,
     stop: watch::Receiver<bool>,
 ) {
-    let places = Arc::new(Semaphore::new(cluster.config.limits.calls_max));
-    let handler: Handler = Arc::new(move |request, peer| {
-        let (cluster, places) = (Arc::clone(&cluster), Arc::clone(&places));
-        Box::pin(async move { call::answer(&cluster, &places, request, &peer).await })
+    let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.calls_max));
+    let handler: http_server::Handler = Arc::new(move |request, peer| {
+        let (api, permits) = (Arc::clone(&frontend.api), Arc::clone(&permits));
+        Box::pin(async move { receive(&api, &permits, request, &peer).await })
     });
-    serve_http(handler, incoming, stop).await;
+    http_server::serve(handler, incoming, stop).await;
 }
 
-/// Answers one request.
-pub(crate) type Handler =
-    Arc<dyn Fn(Request<Incoming>, Arc<PeerIdentity>) -> BoxFuture<Response<Body>> + Send + Sync>;
-
-/// Serves HTTP/1.1 and HTTP/2 until the node stops. The console's door uses it, too.
-pub(crate) async fn serve_http(
-    handler: Handler,
-    incoming: impl Stream<Item = io::Result<Accepted>> + Send,
-    mut stop: watch::Receiver<bool>,
-) {
-    let builder = Arc::new(builder());
-    let mut connections = JoinSet::new();
-    let mut incoming = core::pin::pin!(incoming);
-    loop {
-        let accepted = tokio::select! {
-            _ = stop.wait_for(|stop| *stop) => break,
-            Some(_ended) = connections.join_next() => continue,
-            accepted = incoming.next() => accepted,
-        };
-        let Some(accepted) = accepted else { break };
-        let Ok(accepted) = accepted else { continue };
-        let (handler, builder) = (Arc::clone(&handler), Arc::clone(&builder));
-        let mut stopped = stop.clone();
-        connections.spawn(async move {
-            let peer = Arc::new(accepted.connect_info());
-            let service = service_fn(move |request| {
-                handler(request, Arc::clone(&peer)).map(Ok::<_, Infallible>)
-            });
-            let connection = builder.serve_connection(TokioIo::new(accepted), service);
-            let mut connection = core::pin::pin!(connection);
-            let told = async {
-                let _sender_gone = stopped.wait_for(|stop| *stop).await.is_err();
-            };
-            let served = tokio::select! {
-                served = connection.as_mut() => served,
-                () = told => {
-                    // What was begun is answered, and nothing more is taken.
-                    connection.as_mut().graceful_shutdown();
-                    connection.await
-                }
-            };
-            if let Err(error) = served {
-                tracing::debug!(%error, "a connection of an HTTP client ended");
-            }
-        });
+async fn receive(
+    api: &Arc<Api>,
+    permits: &Semaphore,
+    request: Request<Incoming>,
+    peer: &PeerIdentity,
+) -> HttpResponse {
+    let (parts, body) = request.into_parts();
+    if let Some(document) = federation::published(api, &parts.method, parts.uri.path()) {
+        return document;
     }
-    while connections.join_next().await.is_some() {}
+    if parts.method == Method::OPTIONS {
+        return preflight();
+    }
+    let body = pipeline::read_aws_body(api, &parts, body, peer.address).await;
+    match body.and_then(|body| Ok((body, permits.try_acquire().or(Err(ApiError::throttled()))?))) {
+        Ok((body, _permit)) => handle(api, parts, body, Source::direct(Some(peer)), None).await,
+        Err(error) => {
+            pipeline::count_error(api, Protocol::Aws, &error);
+            let request_id = new_request_id(api);
+            let response = if json::is_json(&parts) {
+                json::encode_error(&error)
+            } else {
+                query::encode_error(api, &error, query::Format::default(), &request_id)
+            };
+            with_node_headers(api, response, &request_id)
+        }
+    }
+}
+
+/// Handles a request whose body has arrived.
+pub(crate) async fn handle(
+    api: &Arc<Api>,
+    parts: Parts,
+    body: Bytes,
+    source: Source,
+    timeout: Option<Duration>,
+) -> HttpResponse {
+    let span = tracing::info_span!("call", path = "aws", node = %api.cluster.me);
+    trace::follow(&span, parts.headers.get("traceparent").and_then(|value| value.to_str().ok()));
+    let request_id = new_request_id(api);
+    let head = |operation, parts| RequestHead {
+        request_id: request_id.clone(),
+        timeout,
+        ..RequestHead::new(Protocol::Aws, operation, parts, source)
+    };
+    if json::is_json(&parts) {
+        let (operation, codec) = JsonCodec::route(&parts);
+        let encode_error = |error: &ApiError, _| json::encode_error(error);
+        return run(api, head(operation, parts), body, codec, encode_error).instrument(span).await;
+    }
+    let (operation, codec) = QueryCodec::route(&parts, &body);
+    let format = codec.error_format();
+    let encode_error = |error: &ApiError, is_authenticated| {
+        query::encode_error(api, error, format(is_authenticated), &request_id)
+    };
+    run(api, head(operation, parts), body, codec, encode_error).instrument(span).await
+}
+
+async fn run(
+    api: &Arc<Api>,
+    head: RequestHead,
+    body: Bytes,
+    codec: impl Codec<Output = HttpResponse>,
+    encode_error: impl FnOnce(&ApiError, bool) -> HttpResponse,
+) -> HttpResponse {
+    let request_id = head.request_id.clone();
+    let result = pipeline::run(api, head, Payload::Buffered(body), codec).await;
+    let mut response = match result.outcome {
+        Outcome::Success(response) => with_node_headers(api, response, &request_id),
+        Outcome::Error(error) => {
+            with_node_headers(api, encode_error(&error, result.is_authenticated), &request_id)
+        }
+        Outcome::Forwarded(response) => response.into_http(),
+    };
+    response.headers_mut().extend(result.headers);
+    if let Some(group) = result.redirect {
+        response.extensions_mut().insert(Redirect(group));
+    }
+    response
+}
+
+/// Returns a placeholder operation of the service that a request is signed for, which is enough to
+/// verify its signature.
+pub(crate) fn signed_service(parts: &Parts, body: &[u8]) -> Operation {
+    let service =
+        if json::is_json(parts) { Service::CloudTrail } else { scope(parts, body).into() };
+    Operation::unsupported(service, None)
+}
+
+/// Returns the Query service that a request claims to be signed for.
+fn scope(parts: &Parts, body: &[u8]) -> tidegate_aws_protocol::Service {
+    use tidegate_aws_protocol::Service::{Iam, Sts};
+    let is_sts = read_aws_signature(parts, body).is_ok_and(|signed| signed.service == Sts.scope());
+    if is_sts { Sts } else { Iam }
+}
+
+fn new_request_id(api: &Api) -> String {
+    let id = hex::encode(random_id(api.cluster.platform.as_ref()));
+    [0..8, 8..12, 12..16, 16..20, 20..32].map(|part| id.get(part).unwrap_or_default()).join("-")
+}
+
+fn response(status: StatusCode, content_type: &'static str, body: String) -> HttpResponse {
+    let mut response = Response::new(Full::new(Bytes::from(body)));
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
+}
+
+fn set_header(response: &mut HttpResponse, name: &'static str, value: String) {
+    if let Ok(value) = HeaderValue::try_from(value) {
+        response.headers_mut().insert(HeaderName::from_static(name), value);
+    }
+}
+
+fn with_node_headers(api: &Api, mut response: HttpResponse, request_id: &str) -> HttpResponse {
+    set_header(&mut response, "x-amzn-requestid", request_id.to_owned());
+    set_header(&mut response, "x-tidegate-node", api.cluster.me.to_string());
+    set_header(&mut response, "x-tidegate-region", api.cluster.region.to_string());
+    response
+}
+
+/// Reports the consistency metadata in headers, which AWS clients ignore.
+fn set_metadata_headers(cx: &Context) -> Result<(), ServiceError> {
+    let Some(metadata) = cx.metadata()? else { return Ok(()) };
+    cx.set_header(TOKEN_HEADER, &metadata.token);
+    cx.set_header(HeaderName::from_static("x-tidegate-decision-id"), &metadata.decision_id);
+    if let Some(staleness) = metadata.staleness {
+        let millis = staleness.as_millis().to_string();
+        cx.set_header(HeaderName::from_static("x-tidegate-staleness-ms"), &millis);
+    }
+    Ok(())
+}
+
+/// Responds to a CORS preflight request, so that pages of any origin can call STS. Browsers send no
+/// cookies with such requests.
+fn preflight() -> HttpResponse {
+    let headers = [
+        (header::ACCESS_CONTROL_ALLOW_ORIGIN, "*"),
+        (header::ACCESS_CONTROL_ALLOW_METHODS, "GET, POST"),
+        (header::ACCESS_CONTROL_ALLOW_HEADERS, PREFLIGHT_HEADERS),
+        (header::ACCESS_CONTROL_MAX_AGE, "172800"),
+    ];
+    let mut response = HttpResponse::default();
+    let headers = headers.map(|(name, value)| (name, HeaderValue::from_static(value)));
+    response.headers_mut().extend(headers);
+    response
 }

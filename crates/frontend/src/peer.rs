@@ -1,57 +1,118 @@
-//! What peers may ask of this node.
+//! The peer API: node-to-node RPCs, each of which passes peer authorization first.
 
-use std::{sync::Arc, time::Duration};
+mod forwarded;
 
-use futures::{StreamExt, stream::FuturesUnordered};
-use http_body_util::{BodyExt as _, Full};
+use std::{io, sync::Arc, time::Duration};
+
+use futures::{
+    Stream, StreamExt,
+    future::BoxFuture,
+    stream::{BoxStream, FuturesUnordered},
+};
+use tidegate_api::Api;
+use tidegate_audit_log::pull;
+use tidegate_cluster::{
+    Cluster,
+    peer_authz::{self, Row as _},
+    peers::{
+        PEER_MESSAGE_MAX, development,
+        dial::{check_key, cluster_of},
+    },
+    router::ProposeFailure,
+};
+use tidegate_controllers::{
+    consistency_check,
+    membership::{decommission, rejoin, voter_admission},
+    recovery, rollback_detection,
+};
+use tidegate_net::{
+    connection::{Accepted, PeerIdentity},
+    log_throttle::LogThrottle,
+};
 use tidegate_proto::peer::v1::{
     AccountDigestsRequest, AccountDigestsResponse, Applied, CarryRequest, CarryResponse,
-    ComeBackRequest, ComeBackResponse, Door, ForwardRequest, ForwardResponse, GossipRequest,
+    ComeBackRequest, ComeBackResponse, ForwardRequest, ForwardResponse, GossipRequest,
     GossipResponse, GrantRequest, GrantResponse, GroupPosition, IntroduceRequest,
     IntroduceResponse, Lane, PullTrailRequest, PullTrailResponse, RaftRequest, RaftResponse,
     ReadIndexRequest, ReadIndexResponse, RecoverRequest, RecoverResponse, RememberRequest,
     RememberResponse, TransferLeaderRequest, TransferLeaderResponse,
-    forward_response::Result as Forwarded, gossip_request::Frame, peer_service_server::PeerService,
-    raft_response::Result as Answer,
+    forward_response::Result as Forwarded,
+    gossip_request::Frame,
+    peer_service_server::{PeerService, PeerServiceServer},
+    raft_response::Result as RaftResult,
 };
 use tidegate_replica::{GroupId, NodeId, Origin};
 use tidegate_service::Reason;
-use tokio::sync::{Semaphore, SemaphorePermit};
-use tonic::{Request, Response, Status, Streaming, body::Body, service::Routes};
-use tower::{Layer as _, Service as _};
-
-use crate::grpc::{
-    auth::{self, Auth, AuthLayer},
-    methods::{Answers, methods},
-};
-use tidegate_api::ops::workload::ROLE_CREDENTIALS;
-
-use crate::aws;
-use tidegate_api::forward;
-use tidegate_audit_log::log;
-use tidegate_cluster::{
-    cluster::{Cluster, Tried},
-    peer_authz::{self, Row as _},
-    peers::development,
-    recovery,
-};
-use tidegate_controllers::{
-    consistency_check,
-    membership::{rejoin, voter_admission},
-    rollback_detection,
-};
-use tidegate_net::{
-    connection::cluster_of,
-    fair_limiter::{FairLimiter, Permit},
+use tokio::sync::watch;
+use tonic::{
+    Request, Response, Status, Streaming, service::interceptor::InterceptedService,
+    transport::Server,
 };
 
-/// Longest that a forwarded command may wait here.
+use self::forwarded::ForwardedRequests;
+use crate::state::Frontend;
+
+/// How long a forwarded command may wait here.
 const FORWARD_MAX: Duration = Duration::from_secs(10);
 
-/// Raft messages of one peer that are answered at once. Past it the stream waits.
+/// Raft messages of one peer that are processed concurrently. Beyond that its stream waits.
 const RAFT_AT_ONCE: usize = 1_024;
 
-async fn answer(cluster: Arc<Cluster>, from: NodeId, request: RaftRequest) -> RaftResponse {
+type Responses<T> = BoxStream<'static, Result<T, Status>>;
+
+/// Serves peers until the node stops.
+pub async fn serve(
+    frontend: Arc<Frontend>,
+    incoming: impl Stream<Item = io::Result<Accepted>> + Send,
+    mut stop: watch::Receiver<bool>,
+) {
+    let (api, cluster) = (Arc::clone(&frontend.api), Arc::clone(&frontend.api.cluster));
+    let same_cluster = same_cluster(Arc::clone(&cluster));
+    let handler = PeerHandler { api, cluster, forwarded: ForwardedRequests::new(frontend) };
+    let service = PeerServiceServer::new(Guarded(Arc::new(handler)))
+        .max_decoding_message_size(PEER_MESSAGE_MAX)
+        .max_encoding_message_size(PEER_MESSAGE_MAX);
+    let stopped = async move {
+        let _ = stop.wait_for(|stop| *stop).await;
+    };
+    let served = Server::builder()
+        .http2_keepalive_interval(Some(Duration::from_secs(1)))
+        .http2_keepalive_timeout(Some(Duration::from_secs(2)))
+        .initial_stream_window_size(1 << 20)
+        .initial_connection_window_size(4 << 20)
+        .add_service(InterceptedService::new(service, same_cluster))
+        .serve_with_incoming_shutdown(incoming, stopped)
+        .await;
+    if let Err(error) = served {
+        tracing::error!(%error, "the peer listener failed");
+    }
+}
+
+/// Rejects the nodes of other clusters. A copy of this cluster, such as one restored from a backup,
+/// has the same names and certificates.
+fn same_cluster(
+    cluster: Arc<Cluster>,
+) -> impl Fn(Request<()>) -> Result<Request<()>, Status> + Clone + Send + Sync {
+    let throttle = Arc::new(LogThrottle::default());
+    move |request| {
+        let checked = cluster_of(request.metadata())
+            .check(&cluster.peers)
+            .and_then(|()| check_key(&cluster.peers, request.metadata()));
+        let Err(error) = checked else { return Ok(request) };
+        if throttle.is_due() {
+            let peer = request.extensions().get::<PeerIdentity>().map(|peer| peer.address);
+            tracing::warn!(
+                ?peer,
+                why = error.message(),
+                "a node of another cluster calls this one, with a certificate of this one's \
+                 authority: its settings name wrong addresses, or a wrong cluster key"
+            );
+        }
+        Err(error)
+    }
+}
+
+async fn handle_raft(cluster: Arc<Cluster>, from: NodeId, request: RaftRequest) -> RaftResponse {
     let number = GroupId(request.group);
     let result = match cluster.group(number) {
         Some(group) => match request.check(&cluster, from) {
@@ -60,62 +121,57 @@ async fn answer(cluster: Arc<Cluster>, from: NodeId, request: RaftRequest) -> Ra
         },
         None => Err("this node does not vote in that group yet".to_owned()),
     };
-    let result = Some(result.map_or_else(Answer::Refusal, Answer::Body));
+    let result = Some(result.map_or_else(RaftResult::Refusal, RaftResult::Body));
     RaftResponse { number: request.number, result }
 }
 
-/// Answers the messages that the peer door has admitted.
-#[derive(Clone, Debug)]
-pub(crate) struct PeerHandler {
+/// Handles the RPCs that peer authorization has admitted.
+#[derive(Debug)]
+struct PeerHandler {
+    api: Arc<Api>,
     cluster: Arc<Cluster>,
-    /// What clients of gRPC may call, for calls that are carried here.
-    door: Auth<Routes>,
-    /// Room for carried calls.
-    places: Arc<Semaphore>,
-    shares: Arc<FairLimiter>,
+    forwarded: ForwardedRequests,
 }
 
-impl PeerHandler {
-    pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        let door = AuthLayer::new(Arc::clone(&cluster)).layer(super::services(&cluster));
-        let places = Arc::new(Semaphore::new(cluster.config.limits.calls_max));
-        let shares = FairLimiter::new(cluster.config.limits.calls_max.div_ceil(2));
-        Self { cluster, door, places, shares }
-    }
+/// The gRPC service, and the only route to a [`PeerHandler`].
+#[derive(Debug)]
+struct Guarded(Arc<PeerHandler>);
 
-    /// Room for one more call of a peer's client. No peer has more than half of it.
-    fn place(&self, peer: NodeId) -> Result<(Permit, SemaphorePermit<'_>), Status> {
-        let place = self.shares.take(peer.0).zip(self.places.try_acquire().ok());
-        place.ok_or_else(|| Status::resource_exhausted("too many calls are carried here at once"))
-    }
-}
-
-/// Serves peers. It is the only way to a [`PeerHandler`].
-#[derive(Clone, Debug)]
-pub(crate) struct Guarded(pub(crate) PeerHandler);
-
-/// Puts the peer door before each method.
+/// Implements the service by authorizing the peer before each method.
 macro_rules! guarded {
-    ($($method:ident($request:ty) -> $answer:ty;)*) => {
-        methods! {
-            PeerService for Guarded;
-            [GossipStream = Answers<GossipResponse>]
-            [RaftStream = Answers<RaftResponse>]
-            $($method($request) -> $answer;)*
-        }
+    ($($method:ident($request:ty) -> $response:ty;)*) => {
+        impl PeerService for Guarded {
+            type GossipStream = Responses<GossipResponse>;
+            type RaftStream = Responses<RaftResponse>;
 
-        impl Guarded {
-            $(async fn $method(&self, request: Request<$request>) -> Result<Response<$answer>, Status> {
-                let peer = peer_authz::admit(&self.0.cluster, &request)?;
-                self.0.$method(peer, request).await
+            $(fn $method<'s, 'f>(
+                &'s self,
+                request: Request<$request>,
+            ) -> BoxFuture<'f, Result<Response<$response>, Status>>
+            where
+                's: 'f,
+                Self: 'f,
+            {
+                // Unlike with `#[async_trait]`, the compiler can reuse its `Send` proofs for a
+                // function without lifetime parameters, which saves much compile time.
+                fn call(
+                    handler: Arc<PeerHandler>,
+                    request: Request<$request>,
+                ) -> BoxFuture<'static, Result<Response<$response>, Status>> {
+                    Box::pin(async move {
+                        let peer = peer_authz::admit(&handler.cluster, &request)?;
+                        handler.$method(peer, request).await
+                    })
+                }
+                call(Arc::clone(&self.0), request)
             })*
         }
     };
 }
 
 guarded! {
-    gossip(Streaming<GossipRequest>) -> Answers<GossipResponse>;
-    raft(Streaming<RaftRequest>) -> Answers<RaftResponse>;
+    gossip(Streaming<GossipRequest>) -> Responses<GossipResponse>;
+    raft(Streaming<RaftRequest>) -> Responses<RaftResponse>;
     forward(ForwardRequest) -> ForwardResponse;
     read_index(ReadIndexRequest) -> ReadIndexResponse;
     transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
@@ -129,13 +185,14 @@ guarded! {
     pull_trail(PullTrailRequest) -> PullTrailResponse;
 }
 
+#[expect(clippy::unused_async, reason = "the methods of a service are all asynchronous")]
 impl PeerHandler {
     async fn gossip(
         &self,
         from: NodeId,
         request: Request<Streaming<GossipRequest>>,
-    ) -> Result<Response<Answers<GossipResponse>>, Status> {
-        let cluster = cluster_of(request.metadata());
+    ) -> Result<Response<Responses<GossipResponse>>, Status> {
+        let claimed = cluster_of(request.metadata());
         let cluster = Arc::clone(&self.cluster);
         let mut frames = request.into_inner();
         let Some(GossipRequest { frame: Some(Frame::Hello(hello)) }) = frames.message().await?
@@ -161,10 +218,10 @@ impl PeerHandler {
             ));
         }
         let urgent = hello.lane() == Lane::Urgent;
-        let answers = async_stream::try_stream! {
+        let responses = async_stream::try_stream! {
             while let Some(frame) = frames.message().await? {
                 let Some(Frame::Message(message)) = frame.frame else { continue };
-                cluster.check(&cluster)?;
+                claimed.check(&cluster.peers)?;
                 // Records of nodes overtake those of groups.
                 match peer_authz::gossip::admit(&cluster, from, message)? {
                     Some(input) if urgent && input.is_urgent() => cluster.gossip.tell_urgent(input).await,
@@ -176,19 +233,19 @@ impl PeerHandler {
             // The type of a stream that gives nothing.
             if false { yield GossipResponse {}; }
         };
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn raft(
         &self,
         from: NodeId,
         request: Request<Streaming<RaftRequest>>,
-    ) -> Result<Response<Answers<RaftResponse>>, Status> {
+    ) -> Result<Response<Responses<RaftResponse>>, Status> {
         let cluster = Arc::clone(&self.cluster);
-        let cluster = cluster_of(request.metadata());
+        let claimed = cluster_of(request.metadata());
         let mut requests = request.into_inner();
-        let answers = async_stream::try_stream! {
-            // Side by side: each waits for the device, and that of one group for no other's.
+        let responses = async_stream::try_stream! {
+            // Concurrently, so that one group's fsync does not delay another group.
             let mut working = FuturesUnordered::new();
             loop {
                 let next = tokio::select! {
@@ -200,15 +257,15 @@ impl PeerHandler {
                     Ok(done) => yield done,
                     Err(request) => match request? {
                         Some(request) => {
-                            cluster.check(&cluster)?;
-                            working.push(answer(Arc::clone(&cluster), from, request));
+                            claimed.check(&cluster.peers)?;
+                            working.push(handle_raft(Arc::clone(&cluster), from, request));
                         }
                         None => break,
                     },
                 }
             }
         };
-        Ok(Response::new(Box::pin(answers)))
+        Ok(Response::new(Box::pin(responses)))
     }
 
     async fn forward(
@@ -217,17 +274,17 @@ impl PeerHandler {
         request: Request<ForwardRequest>,
     ) -> Result<Response<ForwardResponse>, Status> {
         let request = request.into_inner();
-        let patience = Duration::from_millis(request.patience_ms).min(FORWARD_MAX);
+        let timeout = Duration::from_millis(request.patience_ms).min(FORWARD_MAX);
         let result = match self
             .cluster
-            .propose_here(GroupId(request.group), request.envelope, patience)
+            .propose_here(GroupId(request.group), request.envelope, timeout)
             .await
         {
             Ok((index, outcome)) => Forwarded::Applied(Applied { index, outcome }),
-            Err(Tried::Elsewhere(leader)) => Forwarded::Leader(leader.map_or(0, |l| l.0)),
-            Err(Tried::Leaderless) => Forwarded::Reason(Reason::NoQuorum as i32),
-            Err(Tried::Lost) => Forwarded::Reason(Reason::UnknownOutcome as i32),
-            Err(Tried::Refused(error)) => Forwarded::Reason(error.reason as i32),
+            Err(ProposeFailure::NotLeader(leader)) => Forwarded::Leader(leader.map_or(0, |l| l.0)),
+            Err(ProposeFailure::Leaderless) => Forwarded::Reason(Reason::NoQuorum as i32),
+            Err(ProposeFailure::Unknown) => Forwarded::Reason(Reason::UnknownOutcome as i32),
+            Err(ProposeFailure::Rejected(error)) => Forwarded::Reason(error.reason as i32),
         };
         Ok(Response::new(ForwardResponse { result: Some(result) }))
     }
@@ -257,7 +314,8 @@ impl PeerHandler {
         request: Request<TransferLeaderRequest>,
     ) -> Result<Response<TransferLeaderResponse>, Status> {
         let TransferLeaderRequest { group, to } = request.into_inner();
-        let handed = self.cluster.transfer_leader_here(GroupId(group), NodeId(to)).await;
+        let handed =
+            decommission::transfer_leader_here(&self.cluster, GroupId(group), NodeId(to)).await;
         let refusal = handed.as_ref().err().cloned().unwrap_or_default();
         let leader = handed.ok().flatten().map_or(0, |leader| leader.0);
         Ok(Response::new(TransferLeaderResponse { leader, refusal }))
@@ -268,7 +326,7 @@ impl PeerHandler {
         _: NodeId,
         request: Request<AccountDigestsRequest>,
     ) -> Result<Response<AccountDigestsResponse>, Status> {
-        let digests = consistency_check::answer(&self.cluster, request.into_inner());
+        let digests = consistency_check::handle(&self.cluster, request.into_inner());
         digests.map(Response::new).map_err(|e| Status::internal(e.to_string()))
     }
 
@@ -277,7 +335,14 @@ impl PeerHandler {
         _: NodeId,
         request: Request<RecoverRequest>,
     ) -> Result<Response<RecoverResponse>, Status> {
-        recovery::steps::answer(&self.cluster, request.into_inner()).await.map(Response::new)
+        recovery::steps::handle(
+            &self.cluster,
+            &self.api.controllers.admissions,
+            &self.api.controllers.recovery_lock,
+            request.into_inner(),
+        )
+        .await
+        .map(Response::new)
     }
 
     async fn come_back(
@@ -286,7 +351,7 @@ impl PeerHandler {
         request: Request<ComeBackRequest>,
     ) -> Result<Response<ComeBackResponse>, Status> {
         let request = request.into_inner();
-        rejoin::answer(&self.cluster, request).await.map(Response::new)
+        rejoin::handle(&self.cluster, request).await.map(Response::new)
     }
 
     async fn introduce(
@@ -295,7 +360,9 @@ impl PeerHandler {
         request: Request<IntroduceRequest>,
     ) -> Result<Response<IntroduceResponse>, Status> {
         let request = request.into_inner();
-        voter_admission::answer(&self.cluster, request).await.map(Response::new)
+        voter_admission::handle(&self.cluster, &self.api.controllers.admissions, request)
+            .await
+            .map(Response::new)
     }
 
     async fn remember(
@@ -304,7 +371,11 @@ impl PeerHandler {
         request: Request<RememberRequest>,
     ) -> Result<Response<RememberResponse>, Status> {
         let request = request.into_inner();
-        Ok(Response::new(rollback_detection::answer(&self.cluster, request)))
+        Ok(Response::new(rollback_detection::handle(
+            &self.cluster,
+            &self.api.controllers.store_counters,
+            request,
+        )))
     }
 
     async fn pull_trail(
@@ -312,91 +383,24 @@ impl PeerHandler {
         peer: NodeId,
         request: Request<PullTrailRequest>,
     ) -> Result<Response<PullTrailResponse>, Status> {
-        let answer = log::pull::answer(&self.cluster, peer, request.into_inner()).await;
-        answer.map(Response::new).map_err(|error| Status::resource_exhausted(error.message))
+        let response = pull::handle(&self.api.audit_log, peer, request.into_inner()).await;
+        response.map(Response::new).map_err(|error| Status::resource_exhausted(error.message))
     }
 
     async fn carry(
         &self,
-        carrier: NodeId,
+        peer: NodeId,
         request: Request<CarryRequest>,
     ) -> Result<Response<CarryResponse>, Status> {
-        let _place = self.place(carrier)?;
-        let call = request.into_inner().call.unwrap_or_default();
-        let door = call.door();
-        let (mut parts, body, source) = forward::unpacked(call)?;
-        let answer = match door {
-            Door::Grpc => {
-                // A workload's proof is in its message, and its call changes nothing.
-                let presented =
-                    (parts.uri.path() != ROLE_CREDENTIALS).then(|| auth::brought(&parts));
-                let presented = match presented.transpose() {
-                    Ok(presented) => presented,
-                    Err(error) => {
-                        return forward::packed(super::status::status(&error).into_http())
-                            .await
-                            .map(Response::new);
-                    }
-                };
-                let region = forward::region_of(&self.cluster, carrier);
-                forward::as_from(&mut parts, source, region);
-                let headers = parts.headers.clone();
-                let body = Body::new(Full::new(body).map_err(|never| match never {}));
-                let call = self.door.clone().call(http::Request::from_parts(parts, body));
-                let call = forward::noting(forward::brought(presented.as_ref(), &headers, call));
-                let (answer, to) = Box::pin(call).await;
-                let answer = match answer {
-                    Ok(answer) => forward::packed(answer).await?,
-                    Err(never) => match never {},
-                };
-                CarryResponse { group: to.map(|to| to.group.0), ..answer }
-            }
-            Door::Aws => {
-                let region = forward::region_of(&self.cluster, carrier);
-                let answer = aws::carried(&self.cluster, &parts, &body, source, region.as_deref());
-                let (answer, to) = Box::pin(forward::noting(answer)).await;
-                let answer = forward::packed_full(answer).await;
-                CarryResponse { group: to.map(|to| to.group.0), ..answer }
-            }
-            Door::SignIn => {
-                let region = forward::region_of(&self.cluster, carrier).unwrap_or_default();
-                let address =
-                    source.ok_or_else(|| Status::invalid_argument("a visit has an address"))?;
-                let answer =
-                    crate::sign_in::carried(&self.cluster, &parts, &body, address, &region);
-                let (answer, to) = Box::pin(forward::noting(answer)).await;
-                let answer = answer.map_err(|error| Status::failed_precondition(error.message))?;
-                CarryResponse {
-                    group: to.map(|to| to.group.0),
-                    ..forward::packed_full(answer).await
-                }
-            }
-            Door::Unspecified => return Err(Status::invalid_argument("a call came to some door")),
-        };
-        Ok(Response::new(answer))
+        self.forwarded.handle(peer, request.into_inner().call).await.map(Response::new)
     }
 
     async fn grant(
         &self,
-        carrier: NodeId,
+        peer: NodeId,
         request: Request<GrantRequest>,
     ) -> Result<Response<GrantResponse>, Status> {
-        let _place = self.place(carrier)?;
-        let call = request.into_inner().call.unwrap_or_default();
-        let door = call.door();
-        let (parts, body, source) = forward::unpacked(call)?;
-        let verified = match door {
-            Door::Grpc => auth::verified(&self.cluster, &parts).await.map_err(|e| e.to_string()),
-            Door::Aws => {
-                let region = forward::region_of(&self.cluster, carrier);
-                aws::verified(&self.cluster, &parts, &body, source, region.as_deref()).await
-            }
-            Door::SignIn | Door::Unspecified => {
-                return Err(Status::invalid_argument("a call came to some door"));
-            }
-        };
-        let presented = verified.map_err(Status::unauthenticated)?;
-        let keys = forward::granted(&self.cluster, &presented)?;
+        let keys = self.forwarded.grant(peer, request.into_inner().call).await?;
         Ok(Response::new(GrantResponse { keys }))
     }
 }

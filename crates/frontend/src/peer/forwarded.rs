@@ -1,0 +1,102 @@
+//! Hands the client requests that other nodes forward to this node's front ends.
+
+use std::sync::Arc;
+
+use http_body_util::Full;
+use tidegate_api::{
+    Operation, Service,
+    authenticate::verify_signature,
+    forward::{ForwardedRequest, decode_request, encode_response, signing_keys},
+    request::{Protocol, RequestHead},
+};
+use tidegate_net::fair_limiter::{FairLimiter, Permit};
+use tidegate_proto::peer::v1::{CarriedCall, CarryResponse, DayKey};
+use tidegate_replica::NodeId;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tonic::{Status, body::Body};
+
+use crate::{aws, grpc, sign_in, state::Frontend};
+
+/// Serves forwarded requests, within a limit of which one peer can use at most half.
+#[derive(Debug)]
+pub(super) struct ForwardedRequests {
+    frontend: Arc<Frontend>,
+    total: Semaphore,
+    per_peer: Arc<FairLimiter>,
+}
+
+impl ForwardedRequests {
+    pub(super) fn new(frontend: Arc<Frontend>) -> Self {
+        let limit = frontend.api.cluster.config.limits.calls_max;
+        Self {
+            frontend,
+            total: Semaphore::new(limit),
+            per_peer: FairLimiter::new(limit.div_ceil(2)),
+        }
+    }
+
+    fn admit(
+        &self,
+        peer: NodeId,
+        request: Option<CarriedCall>,
+    ) -> Result<(ForwardedRequest, (Permit, SemaphorePermit<'_>)), Status> {
+        let permits = self.per_peer.take(peer.0).zip(self.total.try_acquire().ok());
+        let permits = permits
+            .ok_or_else(|| Status::resource_exhausted("too many forwarded requests in progress"))?;
+        let (cluster, view) = (&self.frontend.api.cluster, self.frontend.api.cluster.views.load());
+        let region = view.directory.node(peer.0).map(|node| node.region.clone());
+        let region = region.unwrap_or_else(|| cluster.region.to_string());
+        let request = request.and_then(|request| decode_request(request, region));
+        Ok((
+            request.ok_or_else(|| Status::invalid_argument("malformed forwarded request"))?,
+            permits,
+        ))
+    }
+
+    /// Runs a request through its front end, and returns the encoded response.
+    pub(super) async fn handle(
+        &self,
+        peer: NodeId,
+        request: Option<CarriedCall>,
+    ) -> Result<CarryResponse, Status> {
+        let (ForwardedRequest { protocol, parts, body, source }, _permits) =
+            self.admit(peer, request)?;
+        let api = &self.frontend.api;
+        let response = match protocol {
+            Protocol::Grpc => {
+                let request = http::Request::from_parts(parts, Body::new(Full::new(body)));
+                return encode_response(Box::pin(grpc::handle(api, request, source)).await).await;
+            }
+            Protocol::Aws => Box::pin(aws::handle(api, parts, body, source, None)).await,
+            Protocol::Browser => {
+                Box::pin(sign_in::handle_forwarded(&self.frontend, parts, body, source))
+                    .await
+                    .map_err(|error| Status::failed_precondition(error.message))?
+            }
+        };
+        let Ok(response) = encode_response(response).await;
+        Ok(response)
+    }
+
+    /// Verifies a request's signature for a read replica, and returns the derived signing keys.
+    pub(super) async fn grant(
+        &self,
+        peer: NodeId,
+        request: Option<CarriedCall>,
+    ) -> Result<Vec<DayKey>, Status> {
+        let (ForwardedRequest { protocol, parts, body, source }, _permits) =
+            self.admit(peer, request)?;
+        let operation = match protocol {
+            Protocol::Aws => aws::signed_service(&parts, &body),
+            Protocol::Grpc => Operation::unsupported(Service::Tidegate, None),
+            Protocol::Browser => return Err(Status::invalid_argument("a sign-in is not signed")),
+        };
+        let (api, head) =
+            (&self.frontend.api, RequestHead::new(protocol, operation, parts, source));
+        let verified = Box::pin(verify_signature(api, &head, &body, api.cluster.wait_max())).await;
+        let (_, signature) =
+            verified.map_err(|error| Status::unauthenticated(error.to_string()))?;
+        signing_keys::derive(&api.cluster, &signature)
+            .ok_or_else(|| Status::failed_precondition("this node does not hold the secret either"))
+    }
+}
