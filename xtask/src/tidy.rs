@@ -192,7 +192,7 @@ fn indexed(sources: &[Source]) -> Vec<String> {
         .collect()
 }
 
-/// The rows of the table of crates in ARCHITECTURE.md: name, kind, and what it may import.
+/// The rows of the table of crates in docs/crates.md: name, kind, and what it may import.
 fn table(text: &str) -> Vec<(String, String, String)> {
     let row = |line: &str| {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
@@ -228,7 +228,7 @@ fn dependencies(root: &Path) -> Option<BTreeMap<String, BTreeSet<String>>> {
     Some(all)
 }
 
-/// The crates depend on each other just as ARCHITECTURE.md says, and pure ones on nothing that waits.
+/// The crates depend on each other just as docs/crates.md says, and pure ones on nothing that waits.
 fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
     let Some(real) = dependencies(root) else {
         return vec!["`cargo metadata` gave no answer".to_owned()];
@@ -239,12 +239,12 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
     for name in
         real.keys().filter(|n| !known.contains(*n) && !["xtask", "tests"].contains(&n.as_str()))
     {
-        broken.push(format!("ARCHITECTURE.md: the crate `{name}` is not in the table"));
+        broken.push(format!("docs/crates.md: the crate `{name}` is not in the table"));
     }
     let mut above = BTreeSet::new();
     for (name, kind, imports) in rows {
         let Some(depends) = real.get(&name) else {
-            broken.push(format!("ARCHITECTURE.md: there is no crate `{name}`"));
+            broken.push(format!("docs/crates.md: there is no crate `{name}`"));
             continue;
         };
         let ours: BTreeSet<String> =
@@ -256,11 +256,11 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
         };
         for import in ours.difference(&allowed) {
             broken.push(format!(
-                "crates/{name}: it imports `{import}`, which ARCHITECTURE.md does not allow"
+                "crates/{name}: it imports `{import}`, which docs/crates.md does not allow"
             ));
         }
         for import in allowed.difference(&ours).filter(|_| imports != "all above") {
-            broken.push(format!("ARCHITECTURE.md: `{name}` does not import `{import}`"));
+            broken.push(format!("docs/crates.md: `{name}` does not import `{import}`"));
         }
         for bad in IMPURE.iter().filter(|bad| kind == "pure" && depends.contains(**bad)) {
             broken.push(format!("crates/{name}: it is pure and can't depend on `{bad}`"));
@@ -285,6 +285,8 @@ fn documented(sources: &[Source]) -> Vec<String> {
     };
     // What a file can't say is a matter of the command line.
     let file = text("crates/cluster/src/config.rs").replace("#[serde(skip)]\n    pub ", "");
+    let tls = text("crates/net/src/tls.rs").split("pub struct TlsFiles").nth(1).unwrap_or_default();
+    let file = file + tls.split("\n}").next().unwrap_or_default();
     let settings = file.lines().filter_map(field).map(|s| ("setting", s));
     let missing =
         metrics.chain(settings).filter(|(_, name)| !operations.contains(&format!("`{name}`")));
@@ -318,6 +320,28 @@ fn limited(sources: &[Source]) -> Vec<String> {
     all.filter(|(file, name)| !told(file, name))
         .map(|(file, name)| format!("docs/limits.md: `{name}` of `{file}` is missing"))
         .collect()
+}
+
+/// Requires code excerpts in Markdown to match their source. An excerpt is a Rust block whose first
+/// line is a comment with the file's path; indentation is ignored.
+fn excerpts(sources: &[Source]) -> Vec<String> {
+    let normalize = |code: &str| code.lines().map(str::trim).collect::<Vec<_>>().join("\n");
+    let mut broken = Vec::new();
+    for page in sources.iter().filter(|s| s.path.extension().is_some_and(|e| e == "md")) {
+        for block in page.text.split("```rust\n").skip(1) {
+            let block = block.split("```").next().unwrap_or_default();
+            let Some((comment, code)) = block.trim().split_once('\n') else { continue };
+            let Some(path) = comment.strip_prefix("// ").filter(|p| p.starts_with("crates/"))
+            else {
+                continue;
+            };
+            let source = sources.iter().find(|source| source.path == Path::new(path));
+            if !source.is_some_and(|source| normalize(&source.text).contains(&normalize(code))) {
+                broken.push(format!("{}: an excerpt differs from {path}", page.path.display()));
+            }
+        }
+    }
+    broken
 }
 
 /// Each message of the peer door has its row in the table that says whom to believe.
@@ -395,12 +419,13 @@ fn disabled_tests(sources: &[Source]) -> Vec<String> {
 /// Everything that breaks a convention, a line each.
 fn broken(root: &Path) -> io::Result<Vec<String>> {
     let sources = sources(root)?;
-    let architecture = fs::read_to_string(root.join("ARCHITECTURE.md"))?;
+    let architecture = fs::read_to_string(root.join("docs/crates.md"))?;
     let mut all = shape(&sources);
     all.extend(left_over(&sources));
     all.extend(dead_files(&sources));
     all.extend(links(root, &sources));
     all.extend(indexed(&sources));
+    all.extend(excerpts(&sources));
     all.extend(crate_graph(root, &architecture));
     all.extend(cycles::check(&sources, cycles::EXCEPTIONS));
     all.extend(task_locals(&sources));

@@ -118,3 +118,12 @@ fn tests_in_a_target_that_disables_them_are_reported() {
         ]
     );
 }
+
+#[test]
+fn an_outdated_excerpt_is_reported() {
+    let page = |code: &str| source("a.md", &format!("```rust\n// crates/a.rs\n{code}\n```\n"));
+    let file = || source("crates/a.rs", "fn a() {\n    b();\n    c();\n}\n");
+    assert!(excerpts(&[page("b();\nc();"), file()]).is_empty());
+    assert_eq!(excerpts(&[page("b();\nd();"), file()]).len(), 1);
+    assert_eq!(excerpts(&[page("b();")]).len(), 1);
+}
