@@ -2,55 +2,44 @@
 
 use tidegate_authn::{Secret, Seed};
 use tidegate_model::{
-    ResourceKind,
+    Command, ResourceKind,
     mfa::{MfaDevice, hardware_name},
     resource::{Body, Change, ChangeResource, Resource},
 };
+use tidegate_proto::iam::v1 as pb;
 
-use crate::context::decision_id;
-use tidegate_frontend::grpc::iam::{
-    Command, IamHandler, Request, Response, Status, invalid, mutate, pb, refuse, wire,
-};
+use super::wire;
+use crate::{context::Context, error::ApiError};
 
-fn name_of(serial: &str) -> Result<String, Status> {
-    hardware_name(serial)
-        .ok_or_else(|| invalid("a serial number has 9 to 64 letters, digits or hyphens"))
+pub(crate) async fn import(
+    cx: &Context,
+    request: pb::ImportHardwareTokenRequest,
+) -> Result<pb::ImportHardwareTokenResponse, ApiError> {
+    let name = resource_name(&request.serial_number)?;
+    let seed = Seed::from_base32(&Secret::new(request.base32_seed))
+        .ok_or_else(|| ApiError::invalid("a seed has 128 to 512 bits and is written in Base32"))?;
+    let id = hex::encode(cx.random_id());
+    let mut token = Resource { name: name.clone(), id, ..Resource::default() };
+    let sealed_seed = cx.seal_secret(&cx.caller()?.state.mfa_arn(&token), seed.expose())?;
+    token.body = Some(Body::MfaDevice(MfaDevice { sealed_seed, ..MfaDevice::default() }));
+    let result = cx.commit(command(name, Change::Create(token))).await?;
+    Ok(pb::ImportHardwareTokenResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
-fn change_token(name: String, change: Change) -> Command {
-    let kind = ResourceKind::MfaDevice as u32;
-    Command::ChangeResource(ChangeResource { kind, name, change: Some(change) })
+pub(crate) async fn delete(
+    cx: &Context,
+    request: pb::DeleteHardwareTokenRequest,
+) -> Result<pb::DeleteHardwareTokenResponse, ApiError> {
+    let name = resource_name(&request.serial_number)?;
+    let result = cx.commit(command(name, Change::Delete(true))).await?;
+    Ok(pb::DeleteHardwareTokenResponse { metadata: wire::write_metadata(cx, &result)? })
 }
 
-impl IamHandler {
-    pub(super) async fn import_hardware_token(
-        &self,
-        request: Request<pb::ImportHardwareTokenRequest>,
-    ) -> Result<Response<pb::ImportHardwareTokenResponse>, Status> {
-        let cluster = &self.0;
-        let caller = wire::caller(&request)?;
-        let r = request.into_inner();
-        let name = name_of(&r.serial_number)?;
-        let seed = Seed::from_base32(&Secret::new(r.base32_seed))
-            .ok_or_else(|| invalid("a seed has 128 to 512 bits and is written in Base32"))?;
-        let mut new =
-            Resource { name: name.clone(), id: decision_id(cluster), ..Resource::default() };
-        let arn = caller.state.mfa_arn(&new);
-        let sealed_seed = cluster.seal_secret(&arn, seed.expose()).map_err(refuse)?;
-        new.body = Some(Body::MfaDevice(MfaDevice { sealed_seed, ..MfaDevice::default() }));
-        let command = change_token(name, Change::Create(new));
-        let done = mutate(cluster, &caller, r.request_id, r.validate_only, command).await?;
-        Ok(Response::new(pb::ImportHardwareTokenResponse { metadata: done.metadata }))
-    }
+fn resource_name(serial_number: &str) -> Result<String, ApiError> {
+    hardware_name(serial_number)
+        .ok_or_else(|| ApiError::invalid("a serial number has 9 to 64 letters, digits or hyphens"))
+}
 
-    pub(super) async fn delete_hardware_token(
-        &self,
-        request: Request<pb::DeleteHardwareTokenRequest>,
-    ) -> Result<Response<pb::DeleteHardwareTokenResponse>, Status> {
-        let caller = wire::caller(&request)?;
-        let r = request.into_inner();
-        let command = change_token(name_of(&r.serial_number)?, Change::Delete(true));
-        let done = mutate(&self.0, &caller, r.request_id, r.validate_only, command).await?;
-        Ok(Response::new(pb::DeleteHardwareTokenResponse { metadata: done.metadata }))
-    }
+fn command(name: String, change: Change) -> Command {
+    Command::ChangeResource(ChangeResource::new(ResourceKind::MfaDevice, name, change))
 }

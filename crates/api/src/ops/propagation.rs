@@ -1,4 +1,4 @@
-//! Propagation over gRPC.
+//! Reports how far changes have propagated through the cluster.
 
 mod watch;
 
@@ -8,109 +8,237 @@ use std::{
     time::Duration,
 };
 
-use futures::{Stream, StreamExt};
-use tidegate_proto::propagation::v1::{
-    Arrival, Finished, GetReplicationStatusRequest, GetReplicationStatusResponse, GroupStatus,
-    NodeStatus, Scope as WireScope, WaitForPropagationRequest, WaitForPropagationResponse,
-    WatchPropagationRequest, WatchPropagationResponse,
-    propagation_service_server::PropagationService, scope::Scope as Kind,
-    wait_for_propagation_response::Event,
-};
+use futures::{Stream, StreamExt as _, TryStreamExt as _};
+use tidegate_cluster::{Cluster, gossip::Input};
+use tidegate_model::record::Placement;
+use tidegate_policy::UnixMillis;
+use tidegate_proto::propagation::v1::{self as pb, wait_for_propagation_response::Event};
 use tidegate_replica::{
     Clock, Coverage, Dot, GroupId, NodeId, PropagationEvent, RegionName, Scope,
 };
-use tidegate_service::{Caller, Reason, ServiceError, Token, check, is_operator};
+use tidegate_service::{Reason, ServiceError, View, is_operator};
 use tokio::sync::oneshot;
-use tonic::{Request, Response, Status};
 
-use super::wire;
-use tidegate_cluster::{cluster::Cluster, gossip::Input};
-use tidegate_frontend::grpc::{
-    methods::{Answers, methods},
-    status::refuse,
-};
+use super::wire::{self, MessageStream};
+use crate::{consistency::parse_tokens, context::Context, error::ApiError};
 
-/// How often coverage is looked at without an event: arrivals that this node hears of through digests raise none.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+/// How often coverage is polled. Arrivals that this node learns of from digests raise no event.
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
+/// How long the gossip task has to respond when no other deadline applies.
+const GOSSIP_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// How long the gossip may take for an answer when nothing may wait any more.
-const ANSWER_MAX: Duration = Duration::from_secs(1);
-
-/// Serves propagation.
-#[derive(Clone, Debug)]
-pub(crate) struct PropagationHandler(pub(crate) Arc<Cluster>);
-
-/// The nodes to wait for. Nobody would ever arrive at one that there is not.
-fn scope(cluster: &Cluster, scope: Option<WireScope>) -> Result<Scope, Status> {
-    let view = cluster.views.load();
-    let invalid = |why: String| refuse(ServiceError::new(Reason::ValidationError, why));
-    let scope = read_scope(scope)?;
-    match &scope {
-        Scope::Region(region) if !view.directory.nodes().any(|n| n.region == region.as_str()) => {
-            let regions: BTreeSet<&str> =
-                view.directory.nodes().map(|n| n.region.as_str()).collect();
-            let regions: Vec<&str> = regions.into_iter().collect();
-            return Err(invalid(format!(
-                "no node is in region `{region}`; there are {}",
-                regions.join(", ")
-            )));
-        }
-        Scope::Nodes(nodes) => {
-            if let Some(unknown) = nodes.iter().find(|n| view.directory.node(n.0).is_none()) {
-                return Err(invalid(format!("{unknown} is no node of this cluster")));
-            }
-        }
-        _ => {}
-    }
-    Ok(scope)
+pub(crate) async fn wait(
+    cx: &Context,
+    request: pb::WaitForPropagationRequest,
+) -> Result<MessageStream<pb::WaitForPropagationResponse>, ApiError> {
+    cx.authorize("tidegate:WaitForPropagation", "*")?;
+    let cluster = Arc::clone(cx.cluster()?);
+    let positions = parse_tokens(&cluster, [request.token.as_str()])?;
+    let scope = parse_scope(&cluster.views.load(), request.scope)?;
+    let timeout = parse_timeout(cx, request.timeout.as_ref())?;
+    let responses = track(cluster, positions, scope, timeout).map_ok(|progress| {
+        let event = match progress {
+            Progress::Arrival(arrival) => Event::Arrival(arrival),
+            Progress::Finished(finished) => Event::Finished(finished),
+        };
+        pb::WaitForPropagationResponse { event: Some(event) }
+    });
+    Ok(responses.boxed())
 }
 
-fn read_scope(scope: Option<WireScope>) -> Result<Scope, Status> {
-    Ok(match scope.and_then(|s| s.scope) {
-        None | Some(Kind::QuorumOfEachRegion(false)) => Scope::All,
-        Some(Kind::QuorumOfEachRegion(true)) => Scope::QuorumOfEachRegion,
-        Some(Kind::Region(region)) => Scope::Region(
-            RegionName::new(&region)
-                .map_err(|e| refuse(ServiceError::new(Reason::ValidationError, e.to_string())))?,
-        ),
-        Some(Kind::Nodes(nodes)) => Scope::Nodes(nodes.nodes.into_iter().map(NodeId).collect()),
+pub(crate) async fn watch(
+    cx: &Context,
+    _request: pb::WatchPropagationRequest,
+) -> Result<MessageStream<pb::WatchPropagationResponse>, ApiError> {
+    cx.authorize(watch::ACTION, "*")?;
+    Ok(watch::arrivals(Arc::clone(cx.cluster()?), cx.caller()?.clone()).boxed())
+}
+
+pub(crate) async fn get_replication_status(
+    cx: &Context,
+    _request: pb::GetReplicationStatusRequest,
+) -> Result<pb::GetReplicationStatusResponse, ApiError> {
+    cx.authorize("tidegate:GetReplicationStatus", "*")?;
+    let (cluster, caller) = (cx.cluster()?, cx.caller()?);
+    let status = query_gossip(cluster, cx.remaining(), Input::Status).await?;
+    let view = cluster.views.load();
+    // Only operators may learn how much other accounts write.
+    let own_groups = view.groups_of(caller.account);
+    let is_visible = |group: &GroupId| own_groups.contains(group) || is_operator(&view, caller);
+    let visible_positions = |clock: &Clock| {
+        let visible = |(origin, index): (tidegate_replica::Origin, u64)| {
+            Some((origin.group().filter(is_visible)?.0, index))
+        };
+        clock.iter().filter_map(visible).collect()
+    };
+    let nodes = status.peers.iter().map(|peer| {
+        let published = if peer.node == cluster.me { &status.published } else { &peer.published };
+        pb::NodeStatus {
+            node: peer.node.to_string(),
+            region: region_of(&view, peer.node),
+            alive: peer.alive,
+            published: visible_positions(published),
+            round_trip: peer.rtt.map(wire::duration),
+        }
+    });
+    let placements = view.directory.placements().filter(|p| is_visible(&GroupId(p.group)));
+    let restored = view.directory.cluster().filter(|c| !c.restored_from.is_empty()).map(|c| {
+        format!("from the backup of cluster {} at {}", c.restored_from, UnixMillis(c.backup_taken))
+    });
+    Ok(pb::GetReplicationStatusResponse {
+        restored: restored.unwrap_or_default(),
+        node: cluster.me.to_string(),
+        region: cluster.region.to_string(),
+        groups: placements.map(|placement| group_status(cluster, placement)).collect(),
+        nodes: nodes.collect(),
     })
 }
 
-/// Asks the gossip, for `patience` at most.
-async fn ask<T>(
-    cluster: &Cluster,
-    patience: Duration,
-    question: impl FnOnce(oneshot::Sender<T>) -> Input,
-) -> Result<T, Status> {
-    let (reply, answer) = oneshot::channel();
-    let asked = async {
-        cluster.gossip.tell(question(reply)).await;
-        answer.await
-    };
-    match tokio::time::timeout(patience, asked).await {
-        Ok(Ok(answer)) => Ok(answer),
-        Ok(Err(_gone)) => {
-            Err(refuse(ServiceError::new(Reason::Internal, "the gossip of this node has stopped")))
-        }
-        Err(_late) => Err(refuse(ServiceError::new(
-            Reason::Overloaded,
-            "the gossip of this node does not answer in time",
-        ))),
+fn group_status(cluster: &Cluster, placement: &Placement) -> pb::GroupStatus {
+    let id = GroupId(placement.group);
+    let leader = cluster.group(id).and_then(|group| group.leader());
+    // Read together, because a digest is meaningless without its position.
+    let (published, digest) = cluster.digests.published(id).unwrap_or_default();
+    let staleness = cluster.gossip.staleness(cluster.platform.monotonic(), &[id]);
+    pb::GroupStatus {
+        group: placement.group,
+        region: placement.region.clone(),
+        leader: leader.map(|leader| leader.to_string()).unwrap_or_default(),
+        published,
+        staleness_bound: staleness.map(wire::duration),
+        digest: bytes::Bytes::copy_from_slice(&digest),
     }
 }
 
-/// Who may still watch, and how: whoever loses the right loses the stream. `None`: everything; else only this group.
-fn watching(cluster: &Cluster, caller: &Caller) -> Result<Option<GroupId>, Status> {
-    let view = cluster.views.load();
-    let caller = wire::still(cluster, &view, caller)?;
-    check(&caller, "tidegate:WatchPropagation", "*").map_err(refuse)?;
-    let operator = view.directory.cluster().is_some_and(|c| c.operator == caller.account.as_u64());
-    Ok((!operator).then_some(caller.group))
+/// An update on the propagation of one change.
+#[derive(Debug)]
+pub(super) enum Progress {
+    /// The change became visible at another node.
+    Arrival(pb::Arrival),
+    /// The last item of the stream.
+    Finished(pb::Finished),
 }
 
-fn arrival(event: &PropagationEvent) -> Arrival {
-    Arrival {
+/// Reports each node as `positions` become visible there, until they cover `scope` or `timeout`
+/// expires.
+pub(super) fn track(
+    cluster: Arc<Cluster>,
+    positions: Clock,
+    scope: Scope,
+    timeout: Duration,
+) -> impl Stream<Item = Result<Progress, ApiError>> + Send {
+    let view = cluster.views.load();
+    let regions: BTreeMap<u64, String> =
+        view.directory.nodes().map(|node| (node.id, node.region.clone())).collect();
+    let mut events = cluster.gossip.events.subscribe();
+    let dots: BTreeSet<Dot> =
+        positions.iter().map(|(origin, sequence)| Dot { origin, sequence }).collect();
+    let deadline = cluster.platform.monotonic() + timeout;
+    async_stream::try_stream! {
+        let remaining = || deadline.saturating_sub(cluster.platform.monotonic());
+        let mut reported: BTreeSet<NodeId> = BTreeSet::new();
+        for event in cluster.gossip.remembered(&dots) {
+            if reported.insert(event.node) {
+                yield Progress::Arrival(measured_arrival(&event));
+            }
+        }
+        loop {
+            // The query may outlast the deadline, so that the last item can list the missing nodes.
+            let coverage: Coverage = query_gossip(&cluster, remaining() + GOSSIP_TIMEOUT, |reply| {
+                Input::Coverage { positions: positions.clone(), scope: scope.clone(), reply }
+            })
+            .await?;
+            // Events were sent before the coverage that includes them. They have timings, so they
+            // take precedence.
+            while let Ok(event) = events.try_recv() {
+                if dots.contains(&event.dot) && reported.insert(event.node) {
+                    yield Progress::Arrival(measured_arrival(&event));
+                }
+            }
+            for node in &coverage.reached {
+                if reported.insert(*node) {
+                    let region = regions.get(&node.0).cloned().unwrap_or_default();
+                    yield Progress::Arrival(unmeasured_arrival(*node, region));
+                }
+            }
+            if coverage.covered || remaining().is_zero() {
+                let names = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect();
+                yield Progress::Finished(pb::Finished {
+                    covered: coverage.covered,
+                    reached: names(&coverage.reached),
+                    missing: names(&coverage.missing),
+                });
+                return;
+            }
+            let next = tokio::time::timeout(remaining().min(POLL_INTERVAL), events.recv()).await;
+            if let Ok(Ok(event)) = next
+                && dots.contains(&event.dot)
+                && reported.insert(event.node)
+            {
+                yield Progress::Arrival(measured_arrival(&event));
+            }
+        }
+    }
+}
+
+/// Converts the `timeout` of a request. The node's longest wait is both the default and the limit.
+pub(super) fn parse_timeout(
+    cx: &Context,
+    timeout: Option<&prost_types::Duration>,
+) -> Result<Duration, ServiceError> {
+    let limit = cx.config().wait_max();
+    Ok(timeout.map(wire::parse_duration).transpose()?.map_or(limit, |timeout| timeout.min(limit)))
+}
+
+/// Converts the set of nodes to wait for. Unknown nodes and regions would never be reached.
+fn parse_scope(view: &View, scope: Option<pb::Scope>) -> Result<Scope, ApiError> {
+    use pb::scope::Scope as Kind;
+    match scope.and_then(|scope| scope.scope) {
+        None | Some(Kind::QuorumOfEachRegion(false)) => Ok(Scope::All),
+        Some(Kind::QuorumOfEachRegion(true)) => Ok(Scope::QuorumOfEachRegion),
+        Some(Kind::Region(region)) => {
+            let region =
+                RegionName::new(&region).map_err(|error| ApiError::invalid(error.to_string()))?;
+            let known: BTreeSet<&str> = view.directory.nodes().map(|node| &*node.region).collect();
+            if known.contains(region.as_str()) {
+                return Ok(Scope::Region(region));
+            }
+            let known = Vec::from_iter(known).join(", ");
+            Err(ApiError::invalid(format!("no node is in region `{region}`; there are {known}")))
+        }
+        Some(Kind::Nodes(list)) => {
+            let nodes = list.nodes.into_iter().map(NodeId);
+            match nodes.clone().find(|node| view.directory.node(node.0).is_none()) {
+                Some(node) => Err(ApiError::invalid(format!("{node} is no node of this cluster"))),
+                None => Ok(Scope::Nodes(nodes.collect())),
+            }
+        }
+    }
+}
+
+/// Sends a query to the gossip task and waits up to `timeout` for its reply.
+async fn query_gossip<T>(
+    cluster: &Cluster,
+    timeout: Duration,
+    query: impl FnOnce(oneshot::Sender<T>) -> Input,
+) -> Result<T, ServiceError> {
+    let (sender, receiver) = oneshot::channel();
+    let reply = async {
+        cluster.gossip.tell(query(sender)).await;
+        receiver.await
+    };
+    let reply = tokio::time::timeout(timeout, reply).await.map_err(|_| {
+        ServiceError::new(Reason::Overloaded, "the gossip of this node does not answer in time")
+    })?;
+    reply.map_err(|_| ServiceError::new(Reason::Internal, "the gossip of this node has stopped"))
+}
+
+fn region_of(view: &View, node: NodeId) -> String {
+    view.directory.node(node.0).map(|node| node.region.clone()).unwrap_or_default()
+}
+
+fn measured_arrival(event: &PropagationEvent) -> pb::Arrival {
+    pb::Arrival {
         node: event.node.to_string(),
         region: event.region.to_string(),
         upper_bound: Some(wire::duration(event.upper)),
@@ -118,178 +246,6 @@ fn arrival(event: &PropagationEvent) -> Arrival {
     }
 }
 
-/// What following a change yields.
-#[derive(Debug)]
-pub(super) enum Progress {
-    /// One more node decides on it.
-    Arrival(Arrival),
-    /// The end: nothing follows.
-    Finished(Finished),
-}
-
-/// Each node of `scope` as it comes to decide on `positions`, until all do or `patience` is over.
-pub(super) fn follow(
-    cluster: Arc<Cluster>,
-    positions: Clock,
-    scope: Scope,
-    patience: Duration,
-) -> impl Stream<Item = Result<Progress, Status>> + Send {
-    let nodes = cluster.views.load();
-    let regions: BTreeMap<u64, String> =
-        nodes.directory.nodes().map(|n| (n.id, n.region.clone())).collect();
-    let mut events = cluster.gossip.events.subscribe();
-    let dots: BTreeSet<Dot> =
-        positions.iter().map(|(origin, sequence)| Dot { origin, sequence }).collect();
-    let end = cluster.platform.monotonic() + patience;
-    async_stream::try_stream! {
-        let mut told: BTreeSet<NodeId> = BTreeSet::new();
-        for happened in cluster.gossip.remembered(&dots) {
-            if told.insert(happened.node) {
-                yield Progress::Arrival(arrival(&happened));
-            }
-        }
-        loop {
-            // The gossip gets a moment beyond the end, to say what is missing.
-            let left = end.saturating_sub(cluster.platform.monotonic()) + ANSWER_MAX;
-            let now: Coverage = ask(&cluster, left, |reply| {
-                Input::Coverage { positions: positions.clone(), scope: scope.clone(), reply }
-            })
-            .await?;
-            // Events of what is covered were sent before the answer: they say more, so they are told first.
-            while let Ok(happened) = events.try_recv() {
-                if dots.contains(&happened.dot) && told.insert(happened.node) {
-                    yield Progress::Arrival(arrival(&happened));
-                }
-            }
-            for node in &now.reached {
-                if told.insert(*node) {
-                    let region = regions.get(&node.0).cloned().unwrap_or_default();
-                    yield Progress::Arrival(Arrival { node: node.to_string(), region, upper_bound: None, estimate: None });
-                }
-            }
-            if now.covered || cluster.platform.monotonic() >= end {
-                let names = |nodes: &[NodeId]| nodes.iter().map(ToString::to_string).collect();
-                yield Progress::Finished(Finished { covered: now.covered, reached: names(&now.reached), missing: names(&now.missing) });
-                return;
-            }
-            let left = end.saturating_sub(cluster.platform.monotonic()).min(LOOK_EVERY);
-            if let Ok(Ok(happened)) = tokio::time::timeout(left, events.recv()).await
-                && dots.contains(&happened.dot)
-                && told.insert(happened.node)
-            {
-                yield Progress::Arrival(arrival(&happened));
-            }
-        }
-    }
-}
-
-methods! {
-    PropagationService for PropagationHandler;
-    [WaitForPropagationStream = Answers<WaitForPropagationResponse>]
-    [WatchPropagationStream = Answers<WatchPropagationResponse>]
-    wait_for_propagation(WaitForPropagationRequest) -> Answers<WaitForPropagationResponse>;
-    watch_propagation(WatchPropagationRequest) -> Answers<WatchPropagationResponse>;
-    get_replication_status(GetReplicationStatusRequest) -> GetReplicationStatusResponse;
-}
-
-impl PropagationHandler {
-    async fn wait_for_propagation(
-        &self,
-        request: Request<WaitForPropagationRequest>,
-    ) -> Result<Response<Answers<WaitForPropagationResponse>>, Status> {
-        let caller = wire::caller(&request)?;
-        check(&caller, "tidegate:WaitForPropagation", "*").map_err(refuse)?;
-        let request = request.into_inner();
-        let cluster = Arc::clone(&self.0);
-        let present = cluster.views.load();
-        let positions = Token::read_in(&cluster.cluster_key, &present, &request.token)
-            .map_err(refuse)?
-            .positions;
-        let scope = scope(&cluster, request.scope)?;
-        let asked = request.timeout.as_ref().map(wire::read_duration).transpose()?;
-        let patience = asked.unwrap_or(cluster.config.wait_max()).min(cluster.config.wait_max());
-        let answers = follow(cluster, positions, scope, patience).map(|progress| {
-            let event = match progress? {
-                Progress::Arrival(arrival) => Event::Arrival(arrival),
-                Progress::Finished(finished) => Event::Finished(finished),
-            };
-            Ok(WaitForPropagationResponse { event: Some(event) })
-        });
-        Ok(Response::new(Box::pin(answers)))
-    }
-
-    async fn watch_propagation(
-        &self,
-        request: Request<WatchPropagationRequest>,
-    ) -> Result<Response<Answers<WatchPropagationResponse>>, Status> {
-        let caller = wire::caller(&request)?;
-        check(&caller, "tidegate:WatchPropagation", "*").map_err(refuse)?;
-        Ok(Response::new(Box::pin(watch::arrivals(Arc::clone(&self.0), caller))))
-    }
-
-    async fn get_replication_status(
-        &self,
-        request: Request<GetReplicationStatusRequest>,
-    ) -> Result<Response<GetReplicationStatusResponse>, Status> {
-        let caller = wire::caller(&request)?;
-        check(&caller, "tidegate:GetReplicationStatus", "*").map_err(refuse)?;
-        let cluster = &self.0;
-        let status = ask(cluster, cluster.patience(), Input::Status).await?;
-        let view = cluster.views.load();
-        let now = cluster.platform.monotonic();
-        let group = |p: &tidegate_model::record::Placement| {
-            let id = GroupId(p.group);
-            let leader = cluster
-                .group(id)
-                .and_then(|g| g.leader())
-                .map(|l| l.to_string())
-                .unwrap_or_default();
-            // Both of one moment: a digest says nothing without its position.
-            let (published, digest) = cluster.digests.published(id).unwrap_or_default();
-            GroupStatus {
-                group: p.group,
-                region: p.region.clone(),
-                leader,
-                published,
-                staleness_bound: cluster.gossip.staleness(now, &[id]).map(wire::duration),
-                digest: bytes::Bytes::copy_from_slice(&digest),
-            }
-        };
-        // Nobody but operators learns how much is changed in other accounts.
-        let own = view.groups_of(caller.account);
-        let is_seen = |id: GroupId| own.contains(&id) || is_operator(&view, &caller);
-        let positions = |clock: &Clock| {
-            let seen = |g: GroupId| is_seen(g).then_some(g.0);
-            clock.iter().filter_map(|(o, n)| Some((o.group().and_then(seen)?, n))).collect()
-        };
-        let regions: BTreeMap<u64, String> =
-            view.directory.nodes().map(|n| (n.id, n.region.clone())).collect();
-        let nodes = status.peers.iter().map(|p| NodeStatus {
-            node: p.node.to_string(),
-            region: regions.get(&p.node.0).cloned().unwrap_or_default(),
-            alive: p.alive,
-            published: positions(if p.node == cluster.me {
-                &status.published
-            } else {
-                &p.published
-            }),
-            round_trip: p.rtt.map(wire::duration),
-        });
-        let restored = view.directory.cluster().filter(|c| !c.restored_from.is_empty()).map(|c| {
-            let taken = tidegate_policy::UnixMillis(c.backup_taken);
-            format!("from the backup of cluster {} at {taken}", c.restored_from)
-        });
-        Ok(Response::new(GetReplicationStatusResponse {
-            restored: restored.unwrap_or_default(),
-            node: cluster.me.to_string(),
-            region: cluster.region.to_string(),
-            groups: view
-                .directory
-                .placements()
-                .filter(|p| is_seen(GroupId(p.group)))
-                .map(group)
-                .collect(),
-            nodes: nodes.collect(),
-        }))
-    }
+fn unmeasured_arrival(node: NodeId, region: String) -> pb::Arrival {
+    pb::Arrival { node: node.to_string(), region, upper_bound: None, estimate: None }
 }

@@ -1,79 +1,167 @@
-//! Containing somebody over gRPC.
+//! Quarantines principals and revokes role sessions.
+//!
+//! Both are written to the node-local log, so they work at any node and without a quorum. Lifting
+//! a quarantine restores access, and therefore goes through the account's Raft group.
 
 use std::sync::Arc;
 
-use futures::StreamExt;
-use prost::Message as _;
+use futures::{StreamExt as _, TryStreamExt as _};
+use prost::Message;
 use tidegate_authn::payload_hash;
 use tidegate_model::{
-    Command, Envelope,
+    Command,
     region::{Claim, Quarantine, RegionKey, target_kind},
 };
 use tidegate_policy::{AccountId, UnixMillis};
-use tidegate_proto::region::v1::{
-    LiftQuarantineRequest, LiftQuarantineResponse, ListQuarantinesRequest, ListQuarantinesResponse,
-    Quarantine as WireQuarantine, QuarantineRequest, QuarantineResponse, Remaining,
-    VoidSessionsRequest, VoidSessionsResponse, quarantine_response::Event,
-    quarantine_service_server::QuarantineService, target::Target as WireTarget,
-};
+use tidegate_proto::region::v1::{self as pb, quarantine_response::Event, target::Target};
 use tidegate_replica::{Clock, GroupId, Scope};
-use tidegate_service::{
-    Caller, Contain, Named, Reason, ServiceError, check_list, is_operator, judge, lift, quarantine,
-    quarantines, remaining, void_sessions,
-};
-use tonic::{Request, Response, Status};
+use tidegate_service::{self as service, Contain, Named, ServiceError};
 
 use super::{
-    admin::cluster::confirmed,
-    propagation::{Progress, follow},
-    wire,
+    propagation::{Progress, parse_timeout, track},
+    wire::{self, MessageStream},
 };
-use tidegate_cluster::cluster::Cluster;
-use tidegate_frontend::grpc::{
-    iam::page,
-    methods::{Answers, methods},
-    status::refuse,
-};
+use crate::{consistency::ReadView, context::Context, error::ApiError};
 
-/// Serves quarantines.
-#[derive(Clone, Debug)]
-pub(crate) struct QuarantineHandler(pub(crate) Arc<Cluster>);
+/// The number of hexadecimal digits in a quarantine id.
+const ID_DIGITS: usize = 32;
 
-fn invalid(message: impl Into<String>) -> Status {
-    refuse(ServiceError::new(Reason::ValidationError, message))
+/// Quarantines a target, and then streams each node's acknowledgement.
+pub(crate) async fn create(
+    cx: &Context,
+    request: pb::QuarantineRequest,
+) -> Result<MessageStream<pb::QuarantineResponse>, ApiError> {
+    let (cluster, caller) = (cx.cluster()?, cx.caller()?);
+    let target = match request.target.and_then(|target| target.target) {
+        Some(Target::PrincipalArn(arn)) => Named::Principal(arn),
+        Some(Target::AccessKeyId(id)) => Named::AccessKey(id),
+        Some(Target::AccountId(id)) => Named::Account(id),
+        None => return Err(ApiError::invalid("the request names no target")),
+    };
+    let duration =
+        request.duration.ok_or_else(|| ApiError::invalid("a quarantine needs an end"))?;
+    let input = Contain {
+        millis: u64::try_from(wire::parse_duration(&duration)?.as_millis()).unwrap_or(u64::MAX),
+        id: quarantine_id(cx, &request.request_id, &target)?,
+        target,
+        reason: request.reason,
+    };
+    let timeout = parse_timeout(cx, request.timeout.as_ref())?;
+    let view = cluster.views.load();
+    let quarantine = service::quarantine(&view, caller, &input, cx.node(), cx.now())?;
+    let key = RegionKey::Quarantine(quarantine.account, quarantine.id.clone());
+    let position = append(cx, key, &quarantine).await?;
+    tracing::warn!(
+        quarantine = quarantine.id,
+        account = quarantine.account,
+        issuer = quarantine.issuer,
+        "a quarantine was taken"
+    );
+    let remaining = service::remaining(&view, caller, &quarantine).into_iter();
+    let remaining = remaining.map(|r| pb::Remaining { what: r.what, command: r.command }).collect();
+    let accepted =
+        Event::Accepted(pb::Quarantine { remaining, ..to_quarantine(&quarantine, false) });
+    let progress = track(Arc::clone(cluster), position, Scope::All, timeout);
+    let progress = progress.map_ok(|progress| match progress {
+        Progress::Arrival(arrival) => Event::Acknowledged(arrival),
+        Progress::Finished(finished) => Event::Finished(finished),
+    });
+    let events = futures::stream::iter([Ok(accepted)]).chain(progress);
+    Ok(events.map_ok(|event| pb::QuarantineResponse { event: Some(event) }).boxed())
 }
 
-fn account(text: &str) -> Result<Option<AccountId>, Status> {
+pub(crate) async fn list(
+    cx: &Context,
+    request: pb::ListQuarantinesRequest,
+) -> Result<pb::ListQuarantinesResponse, ApiError> {
+    let (view, caller) = (ReadView::current(cx.cluster()?), cx.caller()?);
+    // By default an operator lists all accounts, and anyone else their own.
+    let account = match parse_account(&request.account_id)? {
+        None if !service::is_operator(&view, caller) => Some(caller.account),
+        account => account,
+    };
+    service::check_list(&view, caller, account)?;
+    let items = service::quarantines(&view, account, cx.now()).into_iter();
+    let items = items.map(|(quarantine, is_imported)| {
+        let key = format!("{:012}/{}", quarantine.account, quarantine.id);
+        (key, to_quarantine(&quarantine, is_imported))
+    });
+    let (quarantines, next_page_token) = cx.page(request.page_size, &request.page_token, items)?;
+    let groups = account.map_or_else(|| vec![GroupId::DIRECTORY], |id| view.groups_of(id));
+    let evidence = wire::evidence_of(cx, &view, &groups)?;
+    Ok(pb::ListQuarantinesResponse { quarantines, next_page_token, evidence })
+}
+
+pub(crate) async fn lift(
+    cx: &Context,
+    request: pb::LiftQuarantineRequest,
+) -> Result<pb::LiftQuarantineResponse, ApiError> {
+    let caller = cx.caller()?;
+    let account = parse_account(&request.account_id)?.unwrap_or(caller.account);
+    let view = cx.cluster()?.views.load();
+    let command = service::lift(&view, caller, account, &request.quarantine_ids)?;
+    // Another account's Raft group cannot look up the caller when it applies the command.
+    let caller = if account == caller.account {
+        caller.clone()
+    } else {
+        cx.confirm("tidegate:LiftQuarantine", "*").await?
+    };
+    let result = cx.commit_to_account(&caller, account, Command::LiftQuarantine(command)).await?;
+    Ok(pb::LiftQuarantineResponse { metadata: wire::write_metadata(cx, &result)? })
+}
+
+pub(crate) async fn void_sessions(
+    cx: &Context,
+    request: pb::VoidSessionsRequest,
+) -> Result<pb::VoidSessionsResponse, ApiError> {
+    let before = request.issued_before.as_ref().map(wire::parse_timestamp).transpose()?;
+    let (view, node, now) = (cx.cluster()?.views.load(), cx.node(), cx.now());
+    let (account, revocation) =
+        service::void_sessions(&view, cx.caller()?, &request.role_arn, before, node, now)?;
+    let (number, role) = (account.as_u64(), &revocation.role);
+    let is_trusted = service::judge(&view, view.account(account)?);
+    let cutoff = revocation.before.max(view.region.void_before(number, role, now.0, &is_trusted));
+    // Another node may be revoked later, so only this node's own record makes the write redundant.
+    let is_own = |claim: Claim<'_>| matches!(claim, Claim::Void(writer, _) if writer == node);
+    if revocation.before > view.region.void_before(number, role, now.0, &is_own) {
+        append(cx, RegionKey::Void(number, role.clone()), &revocation).await?;
+    }
+    Ok(pb::VoidSessionsResponse { issued_before: Some(wire::timestamp(UnixMillis(cutoff))) })
+}
+
+/// Appends a record to the node-local log and returns its position. The record is visible at this
+/// node on return; waiting for other nodes would fail during a partition.
+async fn append(cx: &Context, key: RegionKey, value: &impl Message) -> Result<Clock, ServiceError> {
+    cx.run_to_completion();
+    let dot = cx.cluster()?.local_log.append(vec![(key, value.encode_to_vec().into())]).await?;
+    let position = Clock::from_iter([(dot.origin, dot.sequence)]);
+    cx.add_committed(&position);
+    Ok(position)
+}
+
+/// Returns a random id or, for an idempotent request, one derived from the key. It covers the
+/// caller's ARN, so that nobody can use up another principal's ids.
+fn quarantine_id(cx: &Context, key: &str, target: &Named) -> Result<String, ServiceError> {
+    if key.is_empty() {
+        return Ok(hex::encode(cx.random_id()));
+    }
+    let arn = &cx.caller()?.resolved.principal.arn;
+    let hash = payload_hash(format!("quarantine v1\0{arn}\0{key}\0{target:?}").as_bytes());
+    Ok(hash.chars().take(ID_DIGITS).collect())
+}
+
+fn parse_account(text: &str) -> Result<Option<AccountId>, ApiError> {
     if text.is_empty() {
         return Ok(None);
     }
-    text.parse().map(Some).map_err(|_| invalid("an account has 12 digits"))
+    text.parse().map(Some).map_err(|_| ApiError::invalid("an account has 12 digits"))
 }
 
-fn named(target: Option<WireTarget>) -> Result<Named, Status> {
-    match target {
-        Some(WireTarget::PrincipalArn(arn)) => Ok(Named::Principal(arn)),
-        Some(WireTarget::AccessKeyId(id)) => Ok(Named::AccessKey(id)),
-        Some(WireTarget::AccountId(id)) => Ok(Named::Account(id)),
-        None => Err(invalid("the request names no target")),
-    }
-}
-
-/// A quarantine's id: drawn, or made of all that makes two requests one. A caller can't name another's.
-fn id(cluster: &Cluster, caller: &Caller, request_id: &str, target: &Named) -> String {
-    if request_id.is_empty() {
-        return crate::context::decision_id(cluster);
-    }
-    let who = &caller.resolved.principal.arn;
-    let named = payload_hash(format!("quarantine v1\0{who}\0{request_id}\0{target:?}").as_bytes());
-    named.chars().take(32).collect()
-}
-
-fn shown(quarantine: &Quarantine, imported: bool) -> WireQuarantine {
+fn to_quarantine(quarantine: &Quarantine, imported: bool) -> pb::Quarantine {
     let target = quarantine.target.clone().unwrap_or_default();
     let is_key = target.kind == target_kind::ACCESS_KEY;
     let is_principal = target.kind == target_kind::PRINCIPAL;
-    WireQuarantine {
+    pb::Quarantine {
         quarantine_id: quarantine.id.clone(),
         account_id: format!("{:012}", quarantine.account),
         target_arn: target.arn,
@@ -86,151 +174,5 @@ fn shown(quarantine: &Quarantine, imported: bool) -> WireQuarantine {
         node: format!("n{}", quarantine.node),
         imported,
         remaining: Vec::new(),
-    }
-}
-
-fn event(event: Event) -> QuarantineResponse {
-    QuarantineResponse { event: Some(event) }
-}
-
-methods! {
-    QuarantineService for QuarantineHandler;
-    [QuarantineStream = Answers<QuarantineResponse>]
-    quarantine(QuarantineRequest) -> Answers<QuarantineResponse>;
-    list_quarantines(ListQuarantinesRequest) -> ListQuarantinesResponse;
-    lift_quarantine(LiftQuarantineRequest) -> LiftQuarantineResponse;
-    void_sessions(VoidSessionsRequest) -> VoidSessionsResponse;
-}
-
-impl QuarantineHandler {
-    async fn quarantine(
-        &self,
-        request: Request<QuarantineRequest>,
-    ) -> Result<Response<Answers<QuarantineResponse>>, Status> {
-        let caller = wire::caller(&request)?;
-        let request = request.into_inner();
-        let cluster = Arc::clone(&self.0);
-        let target = named(request.target.and_then(|t| t.target))?;
-        let lasts =
-            request.duration.as_ref().ok_or_else(|| invalid("a quarantine needs an end"))?;
-        let millis = wire::read_duration(lasts)?.as_millis();
-        let id = id(&cluster, &caller, &request.request_id, &target);
-        let asked = Contain {
-            id,
-            target,
-            reason: request.reason,
-            millis: u64::try_from(millis).unwrap_or(u64::MAX),
-        };
-        let timeout = request.timeout.as_ref().map(wire::read_duration).transpose()?;
-        let patience = timeout.unwrap_or(cluster.config.wait_max()).min(cluster.config.wait_max());
-        let view = cluster.views.load();
-        let written = quarantine(&view, &caller, &asked, cluster.me, cluster.platform.wall());
-        let written = written.map_err(refuse)?;
-        let key = RegionKey::Quarantine(written.account, written.id.clone());
-        let value = written.encode_to_vec().into();
-        let dot = cluster.local_log.append(vec![(key, value)]).await.map_err(refuse)?;
-        tracing::warn!(
-            quarantine = written.id,
-            account = written.account,
-            issuer = written.issuer,
-            "a quarantine was taken"
-        );
-        let remaining = remaining(&view, &caller, &written).into_iter();
-        let remaining = remaining.map(|r| Remaining { what: r.what, command: r.command }).collect();
-        let accepted = WireQuarantine { remaining, ..shown(&written, false) };
-        let accepted = event(Event::Accepted(accepted));
-        let positions = Clock::from_iter([(dot.origin, dot.sequence)]);
-        let receipt = follow(cluster, positions, Scope::All, patience).map(|progress| {
-            Ok(event(match progress? {
-                Progress::Arrival(arrival) => Event::Acknowledged(arrival),
-                Progress::Finished(finished) => Event::Finished(finished),
-            }))
-        });
-        let all = futures::stream::iter([Ok(accepted)]).chain(receipt);
-        Ok(Response::new(Box::pin(all)))
-    }
-
-    async fn list_quarantines(
-        &self,
-        request: Request<ListQuarantinesRequest>,
-    ) -> Result<Response<ListQuarantinesResponse>, Status> {
-        let cluster = &self.0;
-        let caller = wire::caller(&request)?;
-        let request = request.into_inner();
-        let view = wire::ReadView::present(cluster);
-        let of = match account(&request.account_id)? {
-            None if !is_operator(&view, &caller) => Some(caller.account),
-            named => named,
-        };
-        check_list(&view, &caller, of).map_err(refuse)?;
-        let all = quarantines(&view, of, cluster.platform.wall())
-            .into_iter()
-            .map(|(q, imported)| (format!("{:012}/{}", q.account, q.id), shown(&q, imported)));
-        let (quarantines, next_page_token) =
-            page(cluster, "ListQuarantines", request.page_size, &request.page_token, all)?;
-        let mut groups = vec![GroupId::DIRECTORY];
-        if let Some(account) = of {
-            groups = view.groups_of(account);
-        }
-        let evidence = Some(wire::evidence(cluster, &view, &groups)?);
-        Ok(Response::new(ListQuarantinesResponse { quarantines, next_page_token, evidence }))
-    }
-
-    async fn lift_quarantine(
-        &self,
-        request: Request<LiftQuarantineRequest>,
-    ) -> Result<Response<LiftQuarantineResponse>, Status> {
-        let cluster = &self.0;
-        let mut caller = wire::caller(&request)?;
-        let request = request.into_inner();
-        let account = account(&request.account_id)?.unwrap_or(caller.account);
-        let view = cluster.views.load();
-        let command = lift(&view, &caller, account, &request.quarantine_ids).map_err(refuse)?;
-        if account != caller.account {
-            caller = confirmed(cluster, caller, "tidegate:LiftQuarantine").await?;
-        }
-        let request_id = wire::request_id(cluster, request.request_id);
-        let envelope = Envelope {
-            request_id: crate::context::remembered_as(&caller, &request_id),
-            account: account.as_u64(),
-            circumstances: crate::context::logged(&caller),
-            caller: Some(caller.reference),
-            command: Some(Command::LiftQuarantine(command)),
-            ..Envelope::default()
-        };
-        let proposed = cluster.propose_for(account, &envelope, cluster.patience());
-        let (group, index, reply) = proposed.await.map_err(refuse)?;
-        let metadata =
-            wire::metadata(cluster, account, (group, index), reply.revision, request_id)?;
-        Ok(Response::new(LiftQuarantineResponse { metadata: Some(metadata) }))
-    }
-
-    async fn void_sessions(
-        &self,
-        request: Request<VoidSessionsRequest>,
-    ) -> Result<Response<VoidSessionsResponse>, Status> {
-        let cluster = &self.0;
-        let caller = wire::caller(&request)?;
-        let request = request.into_inner();
-        let before = request.issued_before.as_ref().map(wire::read_timestamp).transpose()?;
-        let view = cluster.views.load();
-        let now = cluster.platform.wall();
-        let (account, void) =
-            void_sessions(&view, &caller, &request.role_arn, before, cluster.me, now)
-                .map_err(refuse)?;
-        let role = void.role.clone();
-        let counts = judge(&view, view.account(account).map_err(refuse)?);
-        let holds =
-            void.before.max(view.region.void_before(account.as_u64(), &role, now.0, &counts));
-        // Another node's word may cease to count, so only this node's own spares the write.
-        let is_own =
-            |claim: Claim<'_>| matches!(claim, Claim::Void(writer, _) if writer == cluster.me);
-        if void.before > view.region.void_before(account.as_u64(), &role, now.0, &is_own) {
-            let key = RegionKey::Void(account.as_u64(), role.clone());
-            let value = void.encode_to_vec().into();
-            cluster.local_log.append(vec![(key, value)]).await.map_err(refuse)?;
-        }
-        let issued_before = Some(wire::timestamp(UnixMillis(holds)));
-        Ok(Response::new(VoidSessionsResponse { issued_before }))
     }
 }

@@ -1,69 +1,230 @@
-//! Manages the sign-in of people over gRPC.
+//! Administers console sign-in: profiles, sessions, lockouts and identity providers.
+//!
+//! A signed-in user needs no permission to see their own profile and sessions, or to revoke those
+//! sessions.
+
+pub mod providers;
 
 use std::collections::BTreeMap;
 
 use tidegate_model::{
+    AccountState, Command,
     region::ROOT_ENTITY,
     sign_in::{ChangeSignIn, NewProvider, Provider, Revoke, Session, SignInChange},
 };
-use tidegate_proto::iam::v1::sign_in_service_server::SignInService;
+use tidegate_policy::{AccountId, UnixMillis};
+use tidegate_proto::{common::v1::ResponseMetadata, iam::v1 as pb};
+use tidegate_service::{Caller, ServiceError};
 
-use crate::passwords;
-use tidegate_frontend::grpc::iam::{
-    AccountState, Arc, Caller, Cluster, Command, Consistency, ReadView, Request, Response, Status,
-    Subject, UnixMillis, evidence, invalid, methods, mutate, no_such, operations, own_name, page,
-    pb, read, refuse, wire,
+use super::wire::{self, no_such};
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    passwords,
 };
-use tidegate_frontend::sign_in::{device_name, providers};
 
-#[derive(Clone, Debug)]
-pub(crate) struct SignInHandler(pub(crate) Arc<Cluster>);
+/// The user name that stands for the root user, and for account-wide settings.
+const ROOT: &str = "";
 
-methods! {
-    SignInService for SignInHandler;
-    get_sign_in_profile(pb::GetSignInProfileRequest) -> pb::GetSignInProfileResponse;
-    list_sessions(pb::ListSessionsRequest) -> pb::ListSessionsResponse;
-    revoke_sessions(pb::RevokeSessionsRequest) -> pb::RevokeSessionsResponse;
-    unlock_user(pb::UnlockUserRequest) -> pb::UnlockUserResponse;
-    set_root_password(pb::SetRootPasswordRequest) -> pb::SetRootPasswordResponse;
-    cancel_root_recovery(pb::CancelRootRecoveryRequest) -> pb::CancelRootRecoveryResponse;
-    get_sign_in_settings(pb::GetSignInSettingsRequest) -> pb::GetSignInSettingsResponse;
-    set_sign_in_rules(pb::SetSignInRulesRequest) -> pb::SetSignInRulesResponse;
-    put_sign_in_provider(pb::PutSignInProviderRequest) -> pb::PutSignInProviderResponse;
-    delete_sign_in_provider(pb::DeleteSignInProviderRequest) -> pb::DeleteSignInProviderResponse;
+pub(crate) async fn get_profile(
+    cx: &Context,
+    request: pb::GetSignInProfileRequest,
+) -> Result<pb::GetSignInProfileResponse, ApiError> {
+    let caller = cx.caller()?;
+    let own = own_session(cx, &request.user_name, "")?;
+    let user = user_or_caller(caller, &request.user_name);
+    let (_, account) = match own {
+        Some(_) => cx.read_own_sign_in().await?,
+        None => cx.read_as(caller, "iam:ListMFADevices", ResourceRef::User(user)).await?,
+    };
+    account.entity_of(user).ok_or_else(|| no_such("user", user))?;
+    let now = cx.now().0;
+    // A role has no user name either, and must not be mistaken for the root user.
+    let is_role = own.is_some_and(|own| user == ROOT && own.entity != ROOT_ENTITY);
+    let profile = if is_role {
+        pb::GetSignInProfileResponse::default()
+    } else {
+        profile(&account, user, now)
+    };
+    let recovery = account.person(ROOT).map(|root| &root.recovery).filter(|r| r.is_open(now));
+    Ok(pb::GetSignInProfileResponse {
+        root_recovery_due: recovery.and_then(|recovery| timestamp(recovery.due)),
+        evidence: wire::evidence(cx)?,
+        ..profile
+    })
 }
 
-fn about(user: &str, change: SignInChange) -> Command {
+pub(crate) async fn list_sessions(
+    cx: &Context,
+    request: pb::ListSessionsRequest,
+) -> Result<pb::ListSessionsResponse, ApiError> {
+    let (caller, role) = (cx.caller()?, request.role_name.as_str());
+    let own = own_session(cx, &request.user_name, role)?;
+    let user = user_or_caller(caller, &request.user_name);
+    let (_, account) = match (own, role) {
+        (Some(_), _) => cx.read_own_sign_in().await?,
+        (None, "") => cx.read(ResourceRef::User(user)).await?,
+        (None, _) => cx.read(ResourceRef::Role(role)).await?,
+    };
+    let entity = match role {
+        "" => account.entity_of(user).ok_or_else(|| no_such("user", user))?,
+        _ => &account.role(role).ok_or_else(|| no_such("role", role))?.value.id,
+    };
+    let now = cx.now().0;
+    let is_listed = |session: &&Session| {
+        session.lasts(now) && own.map_or(session.entity == entity, |own| own.has_owner_of(session))
+    };
+    let sorted: BTreeMap<_, _> =
+        account.sign_in_sessions().filter(is_listed).map(|s| (s.id.clone(), s)).collect();
+    let (page, next_page_token) =
+        cx.page(request.page_size, &request.page_token, sorted.into_iter())?;
+    Ok(pb::ListSessionsResponse {
+        sessions: page.into_iter().map(|session| to_session(session, caller)).collect(),
+        next_page_token,
+        evidence: wire::evidence(cx)?,
+    })
+}
+
+pub(crate) async fn revoke_sessions(
+    cx: &Context,
+    request: pb::RevokeSessionsRequest,
+) -> Result<pb::RevokeSessionsResponse, ApiError> {
+    let is_own = own_session(cx, &request.user_name, &request.role_name)?.is_some();
+    let user = user_or_caller(cx.caller()?, &request.user_name);
+    let revoke = Revoke { role: request.role_name, is_own, id: request.session_id };
+    let metadata = commit(cx, user, SignInChange::Revoke(revoke)).await?;
+    Ok(pb::RevokeSessionsResponse { metadata })
+}
+
+pub(crate) async fn unlock_user(
+    cx: &Context,
+    request: pb::UnlockUserRequest,
+) -> Result<pb::UnlockUserResponse, ApiError> {
+    let user = user_or_caller(cx.caller()?, &request.user_name);
+    Ok(pb::UnlockUserResponse { metadata: commit(cx, user, SignInChange::Unlock(true)).await? })
+}
+
+pub(crate) async fn set_root_password(
+    cx: &Context,
+    request: pb::SetRootPasswordRequest,
+) -> Result<pb::SetRootPasswordResponse, ApiError> {
+    cx.authorize_command(&command(ROOT, SignInChange::SetRootPassword(String::new())))?;
+    let account = &cx.caller()?.state;
+    let password = request.password.trim_end_matches(['\r', '\n']);
+    let remembered = account.passwords_remembered(ROOT);
+    let hash = passwords::hash(cx, account, ROOT, password, remembered).await?;
+    let metadata = commit(cx, ROOT, SignInChange::SetRootPassword(hash)).await?;
+    Ok(pb::SetRootPasswordResponse { metadata })
+}
+
+pub(crate) async fn cancel_root_recovery(
+    cx: &Context,
+    _request: pb::CancelRootRecoveryRequest,
+) -> Result<pb::CancelRootRecoveryResponse, ApiError> {
+    let metadata = commit(cx, ROOT, SignInChange::CancelRecovery(true)).await?;
+    Ok(pb::CancelRootRecoveryResponse { metadata })
+}
+
+pub(crate) async fn get_settings(
+    cx: &Context,
+    _request: pb::GetSignInSettingsRequest,
+) -> Result<pb::GetSignInSettingsResponse, ApiError> {
+    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let providers = account
+        .sign_in_providers()
+        .map(|(resource, provider)| to_provider(cx, account.id(), &resource.name, provider));
+    Ok(pb::GetSignInSettingsResponse {
+        rules: if account.is_pci() { "pci" } else { "modern" }.to_owned(),
+        providers: providers.collect(),
+        evidence: wire::evidence(cx)?,
+    })
+}
+
+pub(crate) async fn set_rules(
+    cx: &Context,
+    request: pb::SetSignInRulesRequest,
+) -> Result<pb::SetSignInRulesResponse, ApiError> {
+    let is_pci = match request.rules.as_str() {
+        "pci" => true,
+        "modern" => false,
+        _ => return Err(ApiError::invalid("the rules are modern or pci")),
+    };
+    let metadata = commit(cx, ROOT, SignInChange::SetPci(is_pci)).await?;
+    Ok(pb::SetSignInRulesResponse { metadata })
+}
+
+pub(crate) async fn put_provider(
+    cx: &Context,
+    request: pb::PutSignInProviderRequest,
+) -> Result<pb::PutSignInProviderResponse, ApiError> {
+    cx.authorize_command(&command(ROOT, SignInChange::PutProvider(NewProvider::default())))?;
+    if cx.config().console.url.is_empty() {
+        return Err(ApiError::invalid(format!("{} lacks the setting console.url", cx.node())));
+    }
+    let mut provider = Provider {
+        arn: request.provider_arn,
+        client_id: request.client_id,
+        allows_unsolicited: request.allow_unsolicited,
+        ..Provider::default()
+    };
+    providers::resolve_endpoints(cx, &mut provider).await?;
+    let (id, secret) = (hex::encode(cx.random_id()), request.client_secret.trim());
+    if !secret.is_empty() {
+        provider.sealed_secret = cx.seal_secret(&id, secret.as_bytes())?;
+    }
+    let described = to_provider(cx, cx.caller()?.account, &request.name, &provider);
+    let change = SignInChange::PutProvider(NewProvider { name: request.name, id, provider });
+    let metadata = commit(cx, ROOT, change).await?;
+    Ok(pb::PutSignInProviderResponse { provider: Some(described), metadata })
+}
+
+pub(crate) async fn delete_provider(
+    cx: &Context,
+    request: pb::DeleteSignInProviderRequest,
+) -> Result<pb::DeleteSignInProviderResponse, ApiError> {
+    let metadata = commit(cx, ROOT, SignInChange::DeleteProvider(request.name)).await?;
+    Ok(pb::DeleteSignInProviderResponse { metadata })
+}
+
+fn command(user: &str, change: SignInChange) -> Command {
     Command::ChangeSignIn(ChangeSignIn { user: user.to_owned(), change: Some(change) })
 }
 
-fn time(millis: u64) -> Option<prost_types::Timestamp> {
-    (millis > 0).then(|| wire::timestamp(UnixMillis(millis)))
+async fn commit(
+    cx: &Context,
+    user: &str,
+    change: SignInChange,
+) -> Result<Option<ResponseMetadata>, ServiceError> {
+    let result = cx.commit(command(user, change)).await?;
+    wire::write_metadata(cx, &result)
 }
 
-/// The caller's sign-in session, if the request names neither a user nor a role.
-fn own<'c>(
-    cluster: &Cluster,
-    caller: &'c Caller,
-    user: &str,
-    role: &str,
-) -> Result<Option<&'c Session>, Status> {
-    match (user, role) {
-        ("", "") => Ok(caller.state.own_session(&caller.reference, cluster.platform.wall().0)),
-        ("", _) | (_, "") => Ok(None),
-        _ => Err(invalid("name a user or a role, not both")),
+/// Returns `user`, or the caller's user name if it is empty.
+fn user_or_caller<'a>(caller: &'a Caller, user: &'a str) -> &'a str {
+    if user.is_empty() {
+        caller.resolved.principal.username.as_deref().unwrap_or(ROOT)
+    } else {
+        user
     }
 }
 
-/// Reads for a person who asks about herself. That needs no permission.
-async fn read_own(
-    cluster: &Cluster,
-    caller: &Caller,
-    consistency: Option<&Consistency>,
-) -> Result<(ReadView, Arc<AccountState>), Status> {
-    let view = wire::view_of(cluster, consistency, caller.account).await?;
-    let state = wire::still(cluster, &view, caller)?.state;
-    Ok((view, state))
+/// Returns the caller's sign-in session, if the request names neither a user nor a role.
+fn own_session<'cx>(
+    cx: &'cx Context,
+    user: &str,
+    role: &str,
+) -> Result<Option<&'cx Session>, ApiError> {
+    let caller = cx.caller()?;
+    match (user, role) {
+        ("", "") => Ok(caller.state.own_session(&caller.reference, cx.now().0)),
+        ("", _) | (_, "") => Ok(None),
+        _ => Err(ApiError::invalid("name a user or a role, not both")),
+    }
+}
+
+/// Converts a stored time, in which 0 means never.
+fn timestamp(millis: u64) -> Option<prost_types::Timestamp> {
+    (millis > 0).then(|| wire::timestamp(UnixMillis(millis)))
 }
 
 fn profile(account: &AccountState, user: &str, now: u64) -> pb::GetSignInProfileResponse {
@@ -72,28 +233,27 @@ fn profile(account: &AccountState, user: &str, now: u64) -> pb::GetSignInProfile
         serial_number,
         kind: kind.to_owned(),
         label: label.to_owned(),
-        created: time(created),
+        created: timestamp(created),
     };
-    let passkeys = person
-        .passkeys
-        .iter()
-        .map(|p| factor(account.passkey_arn(user, p), "passkey", &p.label, p.created));
-    let devices = account
-        .mfa_devices_of(user)
-        .map(|(r, d)| factor(account.mfa_serial(r), "totp", &r.name, d.enabled));
+    let passkeys = person.passkeys.iter().map(|passkey| {
+        factor(account.passkey_arn(user, passkey), "passkey", &passkey.label, passkey.created)
+    });
+    let devices = account.mfa_devices_of(user).map(|(resource, device)| {
+        factor(account.mfa_serial(resource), "totp", &resource.name, device.enabled)
+    });
+    let lockout = &person.lockout;
     pb::GetSignInProfileResponse {
         has_password: account.password(user).is_some(),
         factors: passkeys.chain(devices).collect(),
         recovery_codes: u32::try_from(person.recovery_codes.len()).unwrap_or_default(),
-        wrong_tries: person.lockout.wrong_tries(now),
-        locked_until: time(person.lockout.shared.until)
-            .filter(|_| person.lockout.is_locked(false, now)),
-        last_sign_in: time(person.signed_in),
+        wrong_tries: lockout.wrong_tries(now),
+        locked_until: timestamp(lockout.shared.until).filter(|_| lockout.is_locked(false, now)),
+        last_sign_in: timestamp(person.signed_in),
         ..Default::default()
     }
 }
 
-fn session(session: &Session, caller: &Caller) -> pb::SignInSession {
+fn to_session(session: &Session, caller: &Caller) -> pb::SignInSession {
     pb::SignInSession {
         session_id: session.id.clone(),
         client: if session.grant.is_some() { "cli" } else { "browser" }.to_owned(),
@@ -101,224 +261,42 @@ fn session(session: &Session, caller: &Caller) -> pb::SignInSession {
         factor: session.factor.clone(),
         address: session.address.clone(),
         device: device_name(&session.user_agent),
-        signed_in: time(session.authenticated),
-        expires: time(session.expires),
+        signed_in: timestamp(session.authenticated),
+        expires: timestamp(session.expires),
         is_current: session.id == caller.reference.access_key,
     }
 }
 
-fn shown(
-    cluster: &Cluster,
-    caller: &Caller,
+fn to_provider(
+    cx: &Context,
+    account: AccountId,
     name: &str,
     provider: &Provider,
 ) -> pb::SignInProvider {
-    let origin = &cluster.config.console.url;
+    let origin = &cx.config().console.url;
     pb::SignInProvider {
         name: name.to_owned(),
         provider_arn: provider.arn.clone(),
-        sign_in_url: format!("{origin}/signin/sso?account={}&provider={name}", caller.account),
-        redirect_url: providers::redirect_url(origin, caller.account, name, provider),
+        sign_in_url: format!("{origin}/signin/sso?account={account}&provider={name}"),
+        redirect_url: providers::redirect_url(origin, account, name, provider),
         allow_unsolicited: provider.allows_unsolicited,
     }
 }
 
-impl SignInHandler {
-    async fn get_sign_in_profile(
-        &self,
-        request: Request<pb::GetSignInProfileRequest>,
-    ) -> Result<Response<pb::GetSignInProfileResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        let (own, user) =
-            (own(cluster, &caller, &r.user_name, "")?, own_name(&caller, &r.user_name));
-        let (view, account) = match own {
-            Some(_) => read_own(cluster, &caller, r.consistency.as_ref()).await?,
-            None => {
-                read(
-                    cluster,
-                    &caller,
-                    r.consistency.as_ref(),
-                    "iam:ListMFADevices",
-                    Subject::User(&user),
-                )
-                .await?
-            }
-        };
-        account.entity_of(&user).ok_or_else(|| no_such("user", &user))?;
-        let now = cluster.platform.wall().0;
-        // A role has no user name, and must not pass for the root user.
-        let is_role = own.is_some_and(|own| user.is_empty() && own.entity != ROOT_ENTITY);
-        let order =
-            account.person("").map(|root| &root.recovery).filter(|order| order.is_open(now));
-        Ok(Response::new(pb::GetSignInProfileResponse {
-            root_recovery_due: order.and_then(|order| time(order.due)),
-            evidence: evidence(cluster, &caller, &view)?,
-            ..if is_role {
-                pb::GetSignInProfileResponse::default()
-            } else {
-                profile(&account, &user, now)
-            }
-        }))
-    }
-
-    async fn list_sessions(
-        &self,
-        request: Request<pb::ListSessionsRequest>,
-    ) -> Result<Response<pb::ListSessionsResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        let (own, user) =
-            (own(cluster, &caller, &r.user_name, &r.role_name)?, own_name(&caller, &r.user_name));
-        let subject =
-            if r.role_name.is_empty() { Subject::User(&user) } else { Subject::Role(&r.role_name) };
-        let (view, account) = match own {
-            Some(_) => read_own(cluster, &caller, r.consistency.as_ref()).await?,
-            None => {
-                read(cluster, &caller, r.consistency.as_ref(), "tidegate:ListSessions", subject)
-                    .await?
-            }
-        };
-        let entity = match &*r.role_name {
-            "" => account.entity_of(&user).ok_or_else(|| no_such("user", &user))?,
-            name => &account.role(name).ok_or_else(|| no_such("role", name))?.value.id,
-        };
-        let now = cluster.platform.wall().0;
-        let is_meant = |s: &&Session| {
-            s.lasts(now) && own.map_or(s.entity == entity, |own| own.has_owner_of(s))
-        };
-        let all: BTreeMap<_, _> =
-            account.sign_in_sessions().filter(is_meant).map(|s| (s.id.clone(), s)).collect();
-        let (found, next_page_token) =
-            page(cluster, "ListSessions", r.page_size, &r.page_token, all.into_iter())?;
-        let sessions = found.into_iter().map(|found| session(found, &caller)).collect();
-        Ok(Response::new(pb::ListSessionsResponse {
-            sessions,
-            next_page_token,
-            evidence: evidence(cluster, &caller, &view)?,
-        }))
-    }
-
-    async fn revoke_sessions(
-        &self,
-        request: Request<pb::RevokeSessionsRequest>,
-    ) -> Result<Response<pb::RevokeSessionsResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        let is_own = own(cluster, &caller, &r.user_name, &r.role_name)?.is_some();
-        let which = Revoke { role: r.role_name, is_own, id: r.session_id };
-        let command = about(&own_name(&caller, &r.user_name), SignInChange::Revoke(which));
-        let done = mutate(cluster, &caller, r.request_id, r.validate_only, command).await?;
-        Ok(Response::new(pb::RevokeSessionsResponse { metadata: done.metadata }))
-    }
-
-    async fn unlock_user(
-        &self,
-        request: Request<pb::UnlockUserRequest>,
-    ) -> Result<Response<pb::UnlockUserResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        let command = about(&own_name(&caller, &r.user_name), SignInChange::Unlock(true));
-        let done = mutate(cluster, &caller, r.request_id, r.validate_only, command).await?;
-        Ok(Response::new(pb::UnlockUserResponse { metadata: done.metadata }))
-    }
-
-    async fn set_root_password(
-        &self,
-        request: Request<pb::SetRootPasswordRequest>,
-    ) -> Result<Response<pb::SetRootPasswordResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        let set = |hash| about("", SignInChange::SetRootPassword(hash));
-        operations::may(cluster, &caller, &set(String::new())).map_err(refuse)?;
-        let (password, state) = (r.password.trim_end_matches(['\r', '\n']), &caller.state);
-        let command =
-            set(passwords::hash(cluster, state, "", password, state.passwords_remembered(""))
-                .await
-                .map_err(refuse)?);
-        let done = mutate(cluster, &caller, r.request_id, r.validate_only, command).await?;
-        Ok(Response::new(pb::SetRootPasswordResponse { metadata: done.metadata }))
-    }
-
-    async fn cancel_root_recovery(
-        &self,
-        request: Request<pb::CancelRootRecoveryRequest>,
-    ) -> Result<Response<pb::CancelRootRecoveryResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        let command = about("", SignInChange::CancelRecovery(true));
-        let done = mutate(cluster, &caller, r.request_id, r.validate_only, command).await?;
-        Ok(Response::new(pb::CancelRootRecoveryResponse { metadata: done.metadata }))
-    }
-
-    async fn get_sign_in_settings(
-        &self,
-        request: Request<pb::GetSignInSettingsRequest>,
-    ) -> Result<Response<pb::GetSignInSettingsResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        let (view, account) = read(
-            cluster,
-            &caller,
-            r.consistency.as_ref(),
-            "tidegate:GetSignInSettings",
-            Subject::Account,
-        )
-        .await?;
-        Ok(Response::new(pb::GetSignInSettingsResponse {
-            rules: if account.is_pci() { "pci" } else { "modern" }.to_owned(),
-            providers: account
-                .sign_in_providers()
-                .map(|(resource, provider)| shown(cluster, &caller, &resource.name, provider))
-                .collect(),
-            evidence: evidence(cluster, &caller, &view)?,
-        }))
-    }
-
-    async fn set_sign_in_rules(
-        &self,
-        request: Request<pb::SetSignInRulesRequest>,
-    ) -> Result<Response<pb::SetSignInRulesResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        if !matches!(&*r.rules, "modern" | "pci") {
-            return Err(invalid("the rules are modern or pci"));
-        }
-        let command = about("", SignInChange::SetPci(r.rules == "pci"));
-        let done = mutate(cluster, &caller, r.request_id, r.validate_only, command).await?;
-        Ok(Response::new(pb::SetSignInRulesResponse { metadata: done.metadata }))
-    }
-
-    async fn put_sign_in_provider(
-        &self,
-        request: Request<pb::PutSignInProviderRequest>,
-    ) -> Result<Response<pb::PutSignInProviderResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        let put = |new| about("", SignInChange::PutProvider(new));
-        let may =
-            operations::may(cluster, &caller, &put(NewProvider::default())).map_err(refuse)?;
-        if cluster.config.console.url.is_empty() {
-            return Err(invalid(format!("{} lacks the setting console.url", cluster.me)));
-        }
-        let mut provider = Provider {
-            arn: r.provider_arn,
-            client_id: r.client_id,
-            allows_unsolicited: r.allow_unsolicited,
-            ..Provider::default()
-        };
-        providers::complete(may, cluster, &caller.state, &mut provider).await.map_err(refuse)?;
-        let (id, secret) = (operations::decision_id(cluster), r.client_secret.trim());
-        if !secret.is_empty() {
-            provider.sealed_secret = cluster.seal_secret(&id, secret.as_bytes()).map_err(refuse)?;
-        }
-        let answer = shown(cluster, &caller, &r.name, &provider);
-        let command = put(NewProvider { name: r.name, id, provider });
-        let done = mutate(cluster, &caller, r.request_id, r.validate_only, command).await?;
-        Ok(Response::new(pb::PutSignInProviderResponse {
-            provider: Some(answer),
-            metadata: done.metadata,
-        }))
-    }
-
-    async fn delete_sign_in_provider(
-        &self,
-        request: Request<pb::DeleteSignInProviderRequest>,
-    ) -> Result<Response<pb::DeleteSignInProviderResponse>, Status> {
-        let (cluster, caller, r) = (&self.0, wire::caller(&request)?, request.into_inner());
-        let command = about("", SignInChange::DeleteProvider(r.name));
-        let done = mutate(cluster, &caller, r.request_id, r.validate_only, command).await?;
-        Ok(Response::new(pb::DeleteSignInProviderResponse { metadata: done.metadata }))
-    }
+/// Returns a readable name for a `User-Agent` header, such as `Firefox on Linux`.
+pub fn device_name(user_agent: &str) -> String {
+    const BROWSERS: &[(&str, &str)] =
+        &[("Firefox/", "Firefox"), ("Edg/", "Edge"), ("Chrome/", "Chrome"), ("Safari/", "Safari")];
+    const SYSTEMS: &[(&str, &str)] = &[
+        ("Android", "Android"),
+        ("iPhone", "iOS"),
+        ("Windows", "Windows"),
+        ("Mac OS", "macOS"),
+        ("Linux", "Linux"),
+    ];
+    let find = |names: &[(&str, &'static str)]| {
+        names.iter().find(|(marker, _)| user_agent.contains(marker)).map(|(_, name)| *name)
+    };
+    let browser = find(BROWSERS).unwrap_or("A browser");
+    find(SYSTEMS).map_or(browser.to_owned(), |system| format!("{browser} on {system}"))
 }

@@ -1,132 +1,122 @@
-//! Wire types to ours and back, where several services share them.
+//! Conversions between protobuf messages and internal types that several gRPC services share.
 
 use std::time::Duration;
 
-use tidegate_policy::{AccountId, UnixMillis};
-use tidegate_proto::common::v1::{Consistency, Evidence, ResponseMetadata, consistency::Mode};
+use futures::stream::BoxStream;
+use tidegate_cluster::Cluster;
+use tidegate_policy::UnixMillis;
+use tidegate_proto::common::v1::{self as pb, consistency::Mode};
 use tidegate_replica::GroupId;
-use tidegate_service::{Caller, Reason, ServiceError, View};
-use tonic::{Request, Status};
+use tidegate_service::{Reason, ServiceError};
 
-use crate::context::{self, Consistency};
-pub(crate) use crate::context::{ReadView, not_yet, request_id};
-use tidegate_cluster::cluster::Cluster;
-use tidegate_frontend::grpc::status::refuse;
+use crate::{
+    consistency::{Consistency, ConsistencyMetadata, ReadView, parse_tokens},
+    context::{CommitResult, Context},
+    error::ApiError,
+};
 
-/// The caller that the layer put there.
-pub(crate) fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
-    request.extensions().get::<Caller>().cloned().ok_or_else(not_signed)
-}
+/// A stream of messages. It ends at the first error.
+pub type MessageStream<T> = BoxStream<'static, Result<T, ApiError>>;
 
-/// The same, taken out of the request.
-pub(crate) fn take_caller<T>(request: &mut Request<T>) -> Result<Caller, Status> {
-    request.extensions_mut().remove::<Caller>().ok_or_else(not_signed)
-}
-
-fn not_signed() -> Status {
-    refuse(ServiceError::new(Reason::MissingAuthenticationToken, "the call is not signed"))
-}
-
-/// The caller as it stands in a view: its key or session must still be good.
-pub(crate) fn still(cluster: &Cluster, view: &View, caller: &Caller) -> Result<Caller, Status> {
-    context::still(cluster, view, caller).map_err(refuse)
-}
-
-pub(crate) fn timestamp(time: UnixMillis) -> prost_types::Timestamp {
+/// Converts a time to a protobuf timestamp.
+pub fn timestamp(time: UnixMillis) -> prost_types::Timestamp {
     let seconds = i64::try_from(time.0 / 1000).unwrap_or(i64::MAX);
     let nanos = i32::try_from(time.0 % 1000 * 1_000_000).unwrap_or(0);
     prost_types::Timestamp { seconds, nanos }
 }
 
-pub(crate) fn read_timestamp(t: &prost_types::Timestamp) -> Result<UnixMillis, Status> {
-    let bad = || refuse(ServiceError::new(Reason::ValidationError, "a time lies before 1970"));
-    let seconds = u64::try_from(t.seconds).map_err(|_| bad())?;
-    let millis = u64::try_from(t.nanos).map_err(|_| bad())? / 1_000_000;
+/// Converts a protobuf timestamp, which must not precede the Unix epoch.
+pub(crate) fn parse_timestamp(time: &prost_types::Timestamp) -> Result<UnixMillis, ServiceError> {
+    let negative = |_| ServiceError::new(Reason::ValidationError, "a time lies before 1970");
+    let seconds = u64::try_from(time.seconds).map_err(negative)?;
+    let millis = u64::try_from(time.nanos).map_err(negative)? / 1_000_000;
     Ok(UnixMillis(seconds.saturating_mul(1000).saturating_add(millis)))
 }
 
-pub(crate) fn duration(duration: Duration) -> prost_types::Duration {
+/// Converts a duration to a protobuf duration.
+pub fn duration(duration: Duration) -> prost_types::Duration {
     let seconds = i64::try_from(duration.as_secs()).unwrap_or(i64::MAX);
     prost_types::Duration { seconds, nanos: i32::try_from(duration.subsec_nanos()).unwrap_or(0) }
 }
 
-pub(crate) fn read_duration(d: &prost_types::Duration) -> Result<Duration, Status> {
-    duration_of(d).map_err(refuse)
-}
-
-fn duration_of(d: &prost_types::Duration) -> Result<Duration, ServiceError> {
-    let bad = || ServiceError::new(Reason::ValidationError, "a duration must not be negative");
-    let seconds = u64::try_from(d.seconds).map_err(|_| bad())?;
-    let nanos = u32::try_from(d.nanos).map_err(|_| bad())?;
+/// Converts a protobuf duration, which must not be negative.
+pub(crate) fn parse_duration(duration: &prost_types::Duration) -> Result<Duration, ServiceError> {
+    let negative =
+        |_| ServiceError::new(Reason::ValidationError, "a duration must not be negative");
+    let seconds = u64::try_from(duration.seconds).map_err(negative)?;
+    let nanos = u32::try_from(duration.nanos).map_err(negative)?;
     Ok(Duration::new(seconds, nanos.min(999_999_999)))
 }
 
-/// The view that a consistency asks for, reading `groups`. Waits as long as it must and may.
-pub(crate) async fn view(
+/// Converts a request's consistency option.
+///
+/// # Errors
+/// `InvalidToken` if this cluster did not issue a token; `ValidationError` for a negative bound.
+pub fn consistency(
     cluster: &Cluster,
-    consistency: Option<&Consistency>,
-    groups: &[GroupId],
-) -> Result<ReadView, Status> {
-    context::view(cluster, &fresh(cluster, consistency)?, groups).await.map_err(refuse)
-}
-
-/// The same, reading an account.
-pub(crate) async fn view_of(
-    cluster: &Cluster,
-    consistency: Option<&Consistency>,
-    account: AccountId,
-) -> Result<ReadView, Status> {
-    context::view_of(cluster, &fresh(cluster, consistency)?, account).await.map_err(refuse)
-}
-
-/// A consistency as the wire has it.
-pub(crate) fn fresh(
-    cluster: &Cluster,
-    consistency: Option<&Consistency>,
-) -> Result<Consistency, Status> {
-    fresh_enough(cluster, consistency).map_err(refuse)
-}
-
-/// The same, for one question of many: a refusal is then no status.
-pub(crate) fn fresh_enough(
-    cluster: &Cluster,
-    consistency: Option<&Consistency>,
+    consistency: Option<&pb::Consistency>,
 ) -> Result<Consistency, ServiceError> {
-    Ok(match consistency.and_then(|c| c.mode.as_ref()) {
+    Ok(match consistency.and_then(|consistency| consistency.mode.as_ref()) {
         None | Some(Mode::Strong(false)) => Consistency::Eventual,
         Some(Mode::Strong(true)) => Consistency::Strong,
-        Some(Mode::Bounded(bound)) => Consistency::Bounded(duration_of(bound)?),
-        Some(Mode::AtLeastAsFresh(fresh)) => {
-            let tokens = fresh.tokens.iter().map(String::as_str);
-            Consistency::at_least(cluster, tokens)?
+        Some(Mode::Bounded(bound)) => Consistency::Bounded(parse_duration(bound)?),
+        Some(Mode::AtLeastAsFresh(at_least)) => {
+            Consistency::AtLeast(parse_tokens(cluster, at_least.tokens.iter().map(String::as_str))?)
         }
     })
 }
 
-/// What an answer from `view` about `groups` carries.
-pub(crate) fn evidence(
-    cluster: &Cluster,
-    seen: &ReadView,
-    groups: &[GroupId],
-) -> Result<Evidence, Status> {
-    let evidence = context::evidence(cluster, seen, groups).map_err(refuse)?;
-    Ok(Evidence {
-        token: evidence.token,
-        staleness_bound: evidence.staleness.map(duration),
-        node: cluster.me.to_string(),
-        region: cluster.region.to_string(),
-        decision_id: evidence.decision_id,
-    })
+/// Returns the `evidence` field of a response: see [`Context::metadata`].
+pub fn evidence(cx: &Context) -> Result<Option<pb::Evidence>, ServiceError> {
+    let convert = |metadata| evidence_at(cx.node().to_string(), cx.node_region(), metadata);
+    Ok(cx.metadata()?.map(convert))
 }
 
-/// What the answer to a mutation of an account carries. `place`: its group, and the index in that one's log.
-pub(crate) fn metadata(
-    cluster: &Cluster,
-    account: AccountId,
-    place: (GroupId, u64),
-    revision: u64,
-    request_id: String,
-) -> Result<ResponseMetadata, Status> {
-    let token = context::token_of(cluster, account, place.0, place.1).map_err(refuse)?;
-    Ok(ResponseMetadata { token, request_id, revision })
+/// Like [`evidence`], for a view that the handler loaded itself and read `groups` from.
+pub(crate) fn evidence_of(
+    cx: &Context,
+    view: &ReadView,
+    groups: &[GroupId],
+) -> Result<Option<pb::Evidence>, ServiceError> {
+    cx.note_read(view, groups);
+    evidence(cx)
+}
+
+/// Converts consistency metadata to its protobuf message.
+pub fn to_evidence(cluster: &Cluster, metadata: ConsistencyMetadata) -> pb::Evidence {
+    evidence_at(cluster.me.to_string(), cluster.region.as_str(), metadata)
+}
+
+fn evidence_at(node: String, region: &str, metadata: ConsistencyMetadata) -> pb::Evidence {
+    pb::Evidence {
+        token: metadata.token,
+        staleness_bound: metadata.staleness.map(duration),
+        node,
+        region: region.to_owned(),
+        decision_id: metadata.decision_id,
+    }
+}
+
+/// Returns the `metadata` field of a write's response; `None` after a dry run.
+pub fn write_metadata(
+    cx: &Context,
+    result: &CommitResult,
+) -> Result<Option<pb::ResponseMetadata>, ServiceError> {
+    Ok(cx.commit_token()?.map(|token| pb::ResponseMetadata {
+        token,
+        request_id: result.idempotency_key.clone(),
+        revision: result.reply.revision,
+    }))
+}
+
+/// Like [`write_metadata`], for a handler that has already returned.
+pub fn last_write_metadata(cx: &Context) -> Result<Option<pb::ResponseMetadata>, ServiceError> {
+    let Some((request_id, revision)) = cx.last_commit() else { return Ok(None) };
+    Ok(cx.commit_token()?.map(|token| pb::ResponseMetadata { token, request_id, revision }))
+}
+
+/// Creates the `NoSuchEntity` error for an entity of `kind`.
+pub(crate) fn no_such(kind: &str, name: &str) -> ApiError {
+    let message = format!("The {kind} with name {name} cannot be found.");
+    ServiceError::new(Reason::NoSuchEntity, message).into()
 }

@@ -1,81 +1,77 @@
-//! Backups over gRPC.
+//! Streams a backup of the Raft groups in which this node votes.
 
 use std::{sync::Arc, time::Duration};
 
 use futures::{StreamExt as _, future::join_all};
+use tidegate_cluster::Cluster;
 use tidegate_consensus::Group;
-use tidegate_proto::cluster::v1::{CreateBackupRequest, CreateBackupResponse};
+use tidegate_controllers::backup;
+use tidegate_proto::cluster::v1 as pb;
 use tidegate_replica::Clock;
 use tidegate_service::{Reason, ServiceError};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
-use tonic::{Request, Response, Status};
 
-use super::cluster::operator;
-use tidegate_cluster::cluster::Cluster;
-use tidegate_controllers::backup;
-use tidegate_frontend::grpc::{methods::Answers, status::refuse};
+use crate::{context::Context, error::ApiError, ops::wire::MessageStream};
 
-/// How long it may take to hear how far the groups are, and then to get there.
-const CURRENT_MAX: Duration = Duration::from_secs(5);
-/// Who takes nothing for so long gets no more.
-const READER_MAX: Duration = Duration::from_secs(60);
-/// Pieces that wait for the reader.
+/// Timeout for learning the groups' commit positions, and again for reaching them.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(5);
+/// The backup is aborted if the client reads nothing for this long.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// Messages that are buffered for the client.
 const PIECES_MAX: usize = 16;
 
-fn later(message: impl Into<String>) -> Status {
-    refuse(ServiceError::new(Reason::NotReady, message))
-}
-
-/// Waits until this node has all that was acknowledged before. `None`: no quorum says how much that is.
-async fn catch_up(cluster: &Cluster, groups: &[Group]) -> Option<()> {
-    let reached = join_all(groups.iter().map(|g| cluster.read_index(g.id(), CURRENT_MAX))).await;
-    let mut positions = Clock::default();
-    for reached in reached {
-        positions.join(&reached.ok()?);
-    }
-    cluster.views.covering(&positions, CURRENT_MAX).await.map(drop)
-}
-
-/// Writes a backup of the groups that this node votes in.
-pub(super) async fn create(
-    cluster: &Arc<Cluster>,
-    request: Request<CreateBackupRequest>,
-) -> Result<Response<Answers<CreateBackupResponse>>, Status> {
-    let caller = operator(cluster, &request, "tidegate:CreateBackup")?;
-    let CreateBackupRequest { groups: asked, backup_id, unconfirmed } = request.into_inner();
-    let wanted = |group: &Group| {
-        let votes = group.status().voters.contains(&cluster.me);
-        votes && (asked.is_empty() || asked.contains(&group.id().0))
+pub(crate) async fn create(
+    cx: &Context,
+    request: pb::CreateBackupRequest,
+) -> Result<MessageStream<pb::CreateBackupResponse>, ApiError> {
+    cx.authorize_operator("tidegate:CreateBackup", "*")?;
+    let cluster = Arc::clone(cx.cluster()?);
+    let is_included = |group: &&Group| {
+        group.status().voters.contains(&cluster.me)
+            && (request.groups.is_empty() || request.groups.contains(&group.id().0))
     };
-    let here: Vec<Group> = cluster.groups.read().values().filter(|g| wanted(g)).cloned().collect();
-    if here.is_empty() {
-        return Err(later(format!("{} votes in none of these groups: ask a voter", cluster.me)));
+    let groups: Vec<Group> = cluster.groups.read().values().filter(is_included).cloned().collect();
+    let not_ready = |message: String| ApiError::from(ServiceError::new(Reason::NotReady, message));
+    if groups.is_empty() {
+        return Err(not_ready(format!("{} votes in none of these groups: ask a voter", cx.node())));
     }
-    let turn = cluster.heavy.backups.of(caller.account.as_u64()).await;
-    if catch_up(cluster, &here).await.is_none() && !unconfirmed {
-        let message =
-            format!("no quorum confirms that {} has all that was acknowledged", cluster.me);
-        return Err(later(message));
+    let permit = cx.limits().backups.of(cx.caller()?.account.as_u64()).await;
+    if catch_up(&cluster, &groups).await.is_none() && !request.unconfirmed {
+        let node = cx.node();
+        return Err(not_ready(format!(
+            "no quorum confirms that {node} has all that was acknowledged"
+        )));
     }
-    let mut groups: Vec<u32> = here.iter().map(|g| g.id().0).collect();
-    let (pieces, sent) = mpsc::channel(PIECES_MAX);
-    let cluster = Arc::clone(cluster);
+    let (sender, receiver) = mpsc::channel(PIECES_MAX);
+    // A task of its own releases the permit even if the client stops polling the stream.
     tokio::spawn(async move {
-        let _turn = turn;
-        let mut parts = Box::pin(backup::write(Arc::clone(&cluster), here, backup_id));
-        let mut is_whole = true;
-        while let Some(data) = parts.next().await {
-            is_whole &= data.is_ok();
-            let groups = core::mem::take(&mut groups);
-            let piece = data.map(|data| CreateBackupResponse { data, groups }).map_err(refuse);
-            if pieces.send_timeout(piece, READER_MAX).await.is_err() {
+        let _permit = permit;
+        let mut group_ids: Vec<u32> = groups.iter().map(|group| group.id().0).collect();
+        let mut pieces = Box::pin(backup::write(Arc::clone(&cluster), groups, request.backup_id));
+        let mut is_complete = true;
+        while let Some(data) = pieces.next().await {
+            is_complete &= data.is_ok();
+            // Only the first message lists the groups.
+            let groups = core::mem::take(&mut group_ids);
+            let message = data.map(|data| pb::CreateBackupResponse { data, groups });
+            if sender.send_timeout(message.map_err(ApiError::from), IDLE_TIMEOUT).await.is_err() {
                 return;
             }
         }
-        if is_whole && let Err(error) = backup::note(&cluster).await {
+        if is_complete && let Err(error) = backup::note(&cluster).await {
             tracing::warn!(%error, "the time of a backup can't be written down");
         }
     });
-    Ok(Response::new(Box::pin(ReceiverStream::new(sent))))
+    Ok(ReceiverStream::new(receiver).boxed())
+}
+
+/// Waits until this node has every acknowledged write. `None` if no quorum confirms that in time.
+async fn catch_up(cluster: &Cluster, groups: &[Group]) -> Option<()> {
+    let reads = groups.iter().map(|group| cluster.read_index(group.id(), CATCH_UP_TIMEOUT));
+    let mut positions = Clock::default();
+    for position in join_all(reads).await {
+        positions.join(&position.ok()?);
+    }
+    cluster.views.covering(&positions, CATCH_UP_TIMEOUT).await.map(drop)
 }

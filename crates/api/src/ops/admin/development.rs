@@ -1,160 +1,257 @@
-//! What a cluster in development mode lets its operator do to time: models of propagation, freeze and thaw, single changes held back, and
-//! the clock.
+//! Fault injection in development mode: network links, propagation delays and the clock.
+//!
+//! The clock is set for the whole cluster. Everything else affects only the node that is called.
 
-mod words;
+mod summary;
 
-use core::time::Duration;
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
-use tidegate_model::command::{SetClock, clock_run};
-use tidegate_policy::UnixMillis;
-use tidegate_proto::cluster::v1::{
-    Clock as WireClock, HeldChange, ListHeldChangesResponse, NotedChange, SetClockRequest,
+use tidegate_cluster::{Cluster, propagation_delay::NoSuchModel};
+use tidegate_model::{
+    Command,
+    command::{SetClock, clock_run},
 };
-use tidegate_replica::Clock;
-use tidegate_service::{Reason, ServiceError, Token};
-use tonic::{Request, Status};
+use tidegate_net::fault_injection::{Delay, Link};
+use tidegate_policy::UnixMillis;
+use tidegate_proto::cluster::v1 as pb;
+use tidegate_replica::{Clock, RegionName};
+use tidegate_service::{Reason, ServiceError};
 
-use super::cluster::operator;
-use crate::ops::wire;
-use tidegate_cluster::cluster::Cluster;
-use tidegate_frontend::grpc::status::refuse;
+use crate::{consistency::parse_tokens, context::Context, error::ApiError, ops::wire};
 
-/// What all of it takes, beside development mode.
-pub(crate) const ACTION: &str = "tidegate:ConfigureLinkModel";
+/// The permission for every operation here except `SetClock`.
+const CONFIGURE: &str = "tidegate:ConfigureLinkModel";
 
-/// Refuses unless the cluster was created in development mode.
-pub(crate) fn check_mode(cluster: &Cluster) -> Result<(), Status> {
-    let development = cluster.views.load().directory.cluster().is_some_and(|c| c.development);
-    if development {
+fn check_development_mode(cluster: &Cluster) -> Result<(), ServiceError> {
+    if Cluster::development(&cluster.views.load()) {
         return Ok(());
     }
-    let message = "links, propagation and the clock can be changed only on a cluster that was created in development mode";
-    Err(refuse(ServiceError::new(Reason::DevelopmentOnly, message)))
+    let message = "links, propagation and the clock can be changed only on a cluster that was \
+                   created in development mode";
+    Err(ServiceError::new(Reason::DevelopmentOnly, message))
 }
 
-/// Refuses unless the caller is an operator of a cluster in development mode.
-pub(crate) fn check<T>(cluster: &Cluster, request: &Request<T>) -> Result<(), Status> {
-    operator(cluster, request, ACTION)?;
-    check_mode(cluster)
+/// Authorizes a change to this node's fault injection, and makes sure that it will be recorded.
+fn begin_change(cx: &Context) -> Result<&Cluster, ServiceError> {
+    cx.authorize_operator(CONFIGURE, "*")?;
+    let cluster = cx.cluster()?;
+    check_development_mode(cluster)?;
+    cx.run_to_completion();
+    Ok(cluster)
 }
 
-/// What setting the clock takes, beside development mode.
-pub(crate) const CLOCK_ACTION: &str = "tidegate:SetClock";
+pub(crate) async fn set_clock(
+    cx: &Context,
+    request: pb::SetClockRequest,
+) -> Result<pb::SetClockResponse, ApiError> {
+    let action = "tidegate:SetClock";
+    cx.authorize_operator(action, "*")?;
+    let cluster = cx.cluster()?;
+    check_development_mode(cluster)?;
+    let command = Command::SetClock(clock_command(cluster, &request)?);
+    tracing::warn!(?request, "the clock of this development cluster is set");
+    let caller = cx.confirm(action, "*").await?;
+    let result = cx.commit_to_directory(&caller, command).await?;
+    // The response reports the new time even if a propagation model kept the commit from waiting.
+    let positions: Clock =
+        result.position.iter().map(|at| (cluster.origin(at.group), at.index)).collect();
+    let view = cluster.views.covering(&positions, cx.remaining()).await;
+    cluster.clock.follow(view.unwrap_or_else(|| cluster.views.load()).directory.cluster());
+    Ok(pb::SetClockResponse { clock: clock(cluster), metadata: wire::write_metadata(cx, &result)? })
+}
 
-/// The command that a request for another clock stands for.
-pub(crate) fn set_clock(cluster: &Cluster, request: &SetClockRequest) -> Result<SetClock, Status> {
-    let invalid = |message: &str| refuse(ServiceError::new(Reason::ValidationError, message));
+fn clock_command(cluster: &Cluster, request: &pb::SetClockRequest) -> Result<SetClock, ApiError> {
     let run = match (request.freeze, request.thaw) {
-        (true, true) => return Err(invalid("a clock can't stand still and run on")),
+        (true, true) => return Err(ApiError::invalid("a clock can't stand still and run on")),
         (true, false) => clock_run::FROZEN,
         (false, true) => clock_run::RUNS,
         (false, false) => clock_run::AS_BEFORE,
     };
-    let advance = request.advance.as_ref().map(wire::read_duration).transpose()?;
-    let advance = advance.unwrap_or_default().as_millis();
-    let advance = u64::try_from(advance).map_err(|_| invalid("the clock can't go so far"))?;
+    let advance = request.advance.as_ref().map(wire::parse_duration).transpose()?;
+    let advance = u64::try_from(advance.unwrap_or_default().as_millis())
+        .map_err(|_| ApiError::invalid("the clock can't go so far"))?;
     Ok(SetClock { advance, run, real: cluster.platform.real_wall().0 })
 }
 
-/// The clock once it is as a token has it: whoever was told that it is set finds it so, here at least.
-pub(crate) async fn follow_clock(
-    cluster: &Cluster,
-    token: &str,
-) -> Result<Option<WireClock>, Status> {
-    let positions = positions(cluster, token)?;
-    let view = cluster.views.covering(&positions, cluster.patience()).await;
-    cluster.clock.follow(view.unwrap_or_else(|| cluster.views.load()).directory.cluster());
-    Ok(clock(cluster))
-}
-
-/// The clock that was set; `None`: the cluster goes by the nodes' own.
-pub(crate) fn clock(cluster: &Cluster) -> Option<WireClock> {
-    let view = cluster.views.load();
-    let set = view.directory.cluster().and_then(|c| c.clock)?;
+/// Returns the cluster's simulated clock; `None` if the nodes use their own.
+pub(super) fn clock(cluster: &Cluster) -> Option<pb::Clock> {
+    let setting = cluster.views.load().directory.cluster()?.clock?;
     let real = cluster.platform.real_wall();
-    let shows = UnixMillis(set.shows(real.0));
-    let off = wire::duration(Duration::from_millis(shows.0.abs_diff(real.0)));
-    let back =
-        |d: prost_types::Duration| prost_types::Duration { seconds: -d.seconds, nanos: -d.nanos };
-    let ahead = if shows < real { back(off) } else { off };
-    Some(WireClock {
-        now: Some(wire::timestamp(shows)),
-        frozen: set.frozen > 0,
+    let now = UnixMillis(setting.shows(real.0));
+    let mut ahead = wire::duration(Duration::from_millis(now.0.abs_diff(real.0)));
+    if now < real {
+        ahead = prost_types::Duration { seconds: -ahead.seconds, nanos: -ahead.nanos };
+    }
+    Some(pb::Clock {
+        now: Some(wire::timestamp(now)),
+        frozen: setting.frozen > 0,
         ahead: Some(ahead),
     })
 }
 
-/// The positions of a token.
-fn positions(cluster: &Cluster, token: &str) -> Result<Clock, Status> {
-    let present = cluster.views.load();
-    Ok(Token::read_in(&cluster.cluster_key, &present, token).map_err(refuse)?.positions)
+pub(crate) async fn set_link(
+    cx: &Context,
+    request: pb::SetLinkRequest,
+) -> Result<pb::SetLinkResponse, ApiError> {
+    let cluster = begin_change(cx)?;
+    let link = request.link.ok_or_else(|| ApiError::invalid("the request describes no link"))?;
+    let (from, to, link) = parse_link(&link)?;
+    tracing::warn!(%from, %to, ?link, "a link of this development cluster was changed");
+    cluster.link.set(from, to, link).map_err(|error| ApiError::invalid(error.to_string()))?;
+    Ok(pb::SetLinkResponse {})
 }
 
-/// Sets the model.
-pub(crate) fn set_model(cluster: &Cluster, model: &str, seed: u64) -> Result<(), Status> {
-    let invalid = |e: tidegate_cluster::propagation_delay::NoSuchModel| {
-        refuse(ServiceError::new(Reason::ValidationError, e.to_string()))
+pub(crate) async fn list_links(
+    cx: &Context,
+    _request: pb::ListLinksRequest,
+) -> Result<pb::ListLinksResponse, ApiError> {
+    cx.authorize_operator(CONFIGURE, "*")?;
+    Ok(pb::ListLinksResponse {
+        links: cx.cluster()?.link.links().into_iter().map(to_link).collect(),
+    })
+}
+
+pub(crate) async fn clear_links(
+    cx: &Context,
+    _request: pb::ClearLinksRequest,
+) -> Result<pb::ClearLinksResponse, ApiError> {
+    begin_change(cx)?.link.clear();
+    Ok(pb::ClearLinksResponse {})
+}
+
+fn parse_link(link: &pb::Link) -> Result<(RegionName, RegionName, Link), ApiError> {
+    let region = |name| RegionName::new(name).map_err(|error| ApiError::invalid(error.to_string()));
+    let delay = link.delay.as_ref().map(wire::parse_duration).transpose()?.unwrap_or_default();
+    let delay = match &link.delay_max {
+        Some(max) => Delay::Uniform(delay, wire::parse_duration(max)?),
+        None if link.sigma > 0.0 => Delay::LogNormal { median: delay, sigma: link.sigma },
+        None => Delay::Fixed(delay),
     };
-    let model = model.parse().map_err(invalid)?;
+    let parsed = Link {
+        delay,
+        loss: link.loss,
+        duplication: link.duplication,
+        reordering: link.reordering,
+        frozen: link.frozen,
+        partitioned: link.partitioned,
+    };
+    Ok((region(&link.from_region)?, region(&link.to_region)?, parsed))
+}
+
+fn to_link((from, to, link): (RegionName, RegionName, Link)) -> pb::Link {
+    let (delay, delay_max, sigma) = match link.delay {
+        Delay::Fixed(delay) => (delay, None, 0.0),
+        Delay::Uniform(low, high) => (low, Some(wire::duration(high)), 0.0),
+        Delay::LogNormal { median, sigma } => (median, None, sigma),
+    };
+    pb::Link {
+        from_region: from.to_string(),
+        to_region: to.to_string(),
+        delay: Some(wire::duration(delay)),
+        delay_max,
+        sigma,
+        loss: link.loss,
+        duplication: link.duplication,
+        reordering: link.reordering,
+        frozen: link.frozen,
+        partitioned: link.partitioned,
+    }
+}
+
+pub(crate) async fn set_propagation_model(
+    cx: &Context,
+    request: pb::SetPropagationModelRequest,
+) -> Result<pb::SetPropagationModelResponse, ApiError> {
+    let cluster = begin_change(cx)?;
+    let pb::SetPropagationModelRequest { model, seed } = request;
+    let model = model.parse().map_err(|error: NoSuchModel| ApiError::invalid(error.to_string()))?;
     tracing::warn!(%model, seed, "the propagation of this development cluster was changed");
     cluster.propagation_delay.set(model, seed);
-    Ok(())
+    Ok(pb::SetPropagationModelResponse {})
 }
 
-/// Holds the changes of a token back.
-pub(crate) fn hold(cluster: &Cluster, token: &str) -> Result<(), Status> {
-    let positions = positions(cluster, token)?;
-    let refused = |message: String| refuse(ServiceError::new(Reason::UnmodifiableEntity, message));
-    let groups = positions.iter().filter_map(|(origin, _)| origin.group());
-    if let Some(group) = groups.into_iter().find(|g| cluster.group(*g).is_some()) {
-        let message = format!(
+pub(crate) async fn freeze_propagation(
+    cx: &Context,
+    _request: pb::FreezePropagationRequest,
+) -> Result<pb::FreezePropagationResponse, ApiError> {
+    begin_change(cx)?.propagation_delay.freeze(true);
+    Ok(pb::FreezePropagationResponse {})
+}
+
+pub(crate) async fn thaw_propagation(
+    cx: &Context,
+    _request: pb::ThawPropagationRequest,
+) -> Result<pb::ThawPropagationResponse, ApiError> {
+    begin_change(cx)?.propagation_delay.freeze(false);
+    Ok(pb::ThawPropagationResponse {})
+}
+
+pub(crate) async fn hold_change(
+    cx: &Context,
+    request: pb::HoldChangeRequest,
+) -> Result<pb::HoldChangeResponse, ApiError> {
+    let cluster = begin_change(cx)?;
+    let positions = parse_tokens(cluster, [request.token.as_str()])?;
+    let too_late = |message| ApiError::from(ServiceError::new(Reason::UnmodifiableEntity, message));
+    let mut groups = positions.iter().filter_map(|(origin, _)| origin.group());
+    if let Some(group) = groups.find(|group| cluster.group(*group).is_some()) {
+        return Err(too_late(format!(
             "{} votes in {group} and decides at once: hold the change at a node of another region",
             cluster.me
-        );
-        return Err(refused(message));
+        )));
     }
-    let published = cluster.views.load().positions.clone();
-    cluster.propagation_delay.hold(&positions, &published).map_err(|e| refused(e.to_string()))
+    let held = cluster.propagation_delay.hold(&positions, &cluster.views.load().positions);
+    held.map_err(|error| too_late(error.to_string()))?;
+    Ok(pb::HoldChangeResponse {})
 }
 
-/// Releases the changes of a token.
-pub(crate) fn release(cluster: &Cluster, token: &str) -> Result<(), Status> {
-    cluster.propagation_delay.release(&positions(cluster, token)?);
-    Ok(())
+pub(crate) async fn release_change(
+    cx: &Context,
+    request: pb::ReleaseChangeRequest,
+) -> Result<pb::ReleaseChangeResponse, ApiError> {
+    let cluster = begin_change(cx)?;
+    cluster.propagation_delay.release(&parse_tokens(cluster, [request.token.as_str()])?);
+    Ok(pb::ReleaseChangeResponse {})
 }
 
-/// The changes that are held, in words.
-pub(crate) fn held(cluster: &Cluster) -> ListHeldChangesResponse {
-    let (now, view) = (cluster.platform.monotonic(), cluster.views.load());
+pub(crate) async fn list_held_changes(
+    cx: &Context,
+    _request: pb::ListHeldChangesRequest,
+) -> Result<pb::ListHeldChangesResponse, ApiError> {
+    cx.authorize_operator(CONFIGURE, "*")?;
+    let cluster = cx.cluster()?;
+    let (now, view) = (cx.monotonic(), cluster.views.load());
     let noted = cluster.propagation_delay.noted();
-    let by: BTreeMap<(u32, u64), &str> =
-        noted.iter().map(|n| ((n.group.0, n.sequence), n.by.as_str())).collect();
-    let mut changes: Vec<HeldChange> = Vec::new();
-    // True for keys that are there once the earlier changes are.
-    let mut is_there = BTreeMap::new();
+    let authors: BTreeMap<(u32, u64), &str> =
+        noted.iter().map(|note| ((note.group.0, note.sequence), note.by.as_str())).collect();
+    let mut changes: Vec<pb::HeldChange> = Vec::new();
+    // Whether each key exists after the earlier held changes.
+    let mut exists = BTreeMap::new();
     for step in cluster.propagation_delay.held() {
         let due = wire::duration(step.due.saturating_sub(now));
         for record in step.records {
-            let what = words::words(&view, is_there.get(&record.key).copied(), &record);
+            let summary = summary::summarize(&view, exists.get(&record.key).copied(), &record);
             let (group, revision) = (step.group.0, record.dot.sequence);
-            is_there.insert(record.key, record.value.is_some());
+            exists.insert(record.key, record.value.is_some());
             match changes.last_mut() {
                 Some(last) if (last.group, last.revision) == (group, revision) => {
-                    last.what.push(what);
+                    last.what.push(summary);
                 }
-                _ => changes.push(HeldChange {
+                _ => changes.push(pb::HeldChange {
                     group,
                     revision,
                     due: Some(due),
                     held: step.held,
-                    what: vec![what],
-                    by: by.get(&(group, revision)).copied().unwrap_or_default().to_owned(),
+                    what: vec![summary],
+                    by: authors.get(&(group, revision)).copied().unwrap_or_default().to_owned(),
                 }),
             }
         }
     }
-    let noted =
-        noted.into_iter().map(|n| NotedChange { group: n.group.0, revision: n.sequence, by: n.by });
-    ListHeldChangesResponse { changes, noted: noted.collect() }
+    let noted = noted.into_iter().map(|note| pb::NotedChange {
+        group: note.group.0,
+        revision: note.sequence,
+        by: note.by,
+    });
+    Ok(pb::ListHeldChangesResponse { changes, noted: noted.collect() })
 }

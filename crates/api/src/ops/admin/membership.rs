@@ -1,107 +1,74 @@
-//! Nodes and groups over their lives, over gRPC.
+//! The lifecycle of nodes and Raft groups: joining, draining, leaving, migration and recovery.
 
 use std::{sync::Arc, time::Duration};
 
+use tidegate_cluster::join_token::{self, JoinToken};
+use tidegate_controllers::{
+    membership::decommission,
+    recovery::{
+        conduct::{self, RecoveryRequest},
+        order::Signed,
+    },
+};
 use tidegate_model::{
     Reply,
-    command::ReplyBox,
     membership::{AddGroup, Change, DrainNode, EvictNode, MoveAccount, RetireNode},
     record::{self, node_state},
 };
 use tidegate_policy::{AccountId, UnixMillis};
-use tidegate_proto::{
-    common::v1::ResponseMetadata,
-    membership::v1::{
-        AccountMove, AddGroupRequest, AddGroupResponse, CreateJoinTokenRequest,
-        CreateJoinTokenResponse, DescribeMembershipRequest, DescribeMembershipResponse,
-        DrainNodeRequest, DrainNodeResponse, EvictNodeRequest, EvictNodeResponse, Member,
-        MoveAccountRequest, MoveAccountResponse, RecoverClusterRequest, RecoverClusterResponse,
-        RetireNodeRequest, RetireNodeResponse, TransferLeaderRequest, TransferLeaderResponse,
-        membership_service_server::MembershipService,
-    },
-};
+use tidegate_proto::membership::v1 as pb;
 use tidegate_replica::{GroupId, NodeId, RegionName};
-use tidegate_service::{
-    GetFederationToken, Reason, ServiceError, View, account_arn, check, get_federation_token,
+use tidegate_service::{GetFederationToken, View, get_federation_token, is_operator};
+
+use super::{commit_as_operator, confirm_operator, disconnects};
+use crate::{
+    consistency::ReadView, context::Context, error::ApiError, forward::sessions::issuing_group,
+    ops::wire,
 };
-use tonic::{Request, Response, Status};
 
-use super::cluster::{confirmed, confirmed_on, operator, operator_on};
-use crate::ops::wire;
-use crate::{context, forward};
-use tidegate_cluster::{
-    attestation,
-    cluster::Cluster,
-    join_token::{self, JoinToken},
-};
-use tidegate_controllers::recovery::{conduct, order::Signed};
-use tidegate_frontend::grpc::{methods::methods, status::refuse};
+/// The default lifetime of a join token.
+const JOIN_TOKEN_LIFETIME: Duration = Duration::from_secs(900);
+/// The number of addresses in a join token, which has to stay short enough to paste.
+const JOIN_TOKEN_ADDRESSES: usize = 5;
 
-/// How long a join token is good for where nobody says it.
-const JOIN_DEFAULT: Duration = Duration::from_secs(900);
-/// Addresses in a join token, so that it stays short enough to be handed over.
-const JOIN_ADDRESSES: usize = 5;
-
-/// Serves the cluster's operators.
-#[derive(Clone, Debug)]
-pub(crate) struct MembershipHandler(pub(crate) Arc<Cluster>);
-
-fn invalid(message: impl Into<String>) -> Status {
-    refuse(ServiceError::new(Reason::ValidationError, message))
+pub(crate) async fn describe(
+    cx: &Context,
+    _request: pb::DescribeMembershipRequest,
+) -> Result<pb::DescribeMembershipResponse, ApiError> {
+    cx.authorize("tidegate:DescribeCluster", "*")?;
+    let (caller, view) = (cx.caller()?, ReadView::current(cx.cluster()?));
+    // Only operators see the placement of other accounts.
+    let is_visible = |placement: &&record::AccountPlacement| {
+        is_operator(&view, caller) || placement.account == caller.account.as_u64()
+    };
+    let migrations = view.directory.moving().filter(is_visible);
+    Ok(pb::DescribeMembershipResponse {
+        nodes: view.directory.nodes().map(|node| to_member(&view, node)).collect(),
+        moves: migrations.map(|placement| to_migration(&view, placement)).collect(),
+        evidence: wire::evidence_of(cx, &view, &[GroupId::DIRECTORY])?,
+    })
 }
 
-impl MembershipHandler {
-    /// Brings a change into the directory, if the caller is an operator who may, as his group has him now.
-    async fn change<T>(
-        &self,
-        request: &Request<T>,
-        action: &str,
-        request_id: &str,
-        change: Change,
-    ) -> Result<(ReplyBox, ResponseMetadata), Status> {
-        self.change_on(request, (action, "*"), request_id, change).await
-    }
-
-    /// The same for an action on a resource.
-    async fn change_on<T>(
-        &self,
-        request: &Request<T>,
-        (action, resource): (&str, &str),
-        request_id: &str,
-        change: Change,
-    ) -> Result<(ReplyBox, ResponseMetadata), Status> {
-        let cluster = &self.0;
-        let caller = operator_on(cluster, request, action, resource)?;
-        let caller = confirmed_on(cluster, caller, action, resource).await?;
-        let account = caller.account;
-        let proposed = context::direct(cluster, &caller, request_id.to_owned(), change.into());
-        let (index, reply, request_id) = proposed.await.map_err(refuse)?;
-        let place = (GroupId::DIRECTORY, index);
-        let metadata = wire::metadata(cluster, account, place, reply.revision, request_id)?;
-        Ok((reply, metadata))
-    }
-}
-
-fn member(view: &View, node: &record::Node) -> Member {
+fn to_member(view: &View, node: &record::Node) -> pb::Member {
     let state = match node.state {
         _ if view.directory.is_distrusted(node.id) => "DISTRUSTED",
         node_state::DRAINING => "DRAINING",
         node_state::LEAVING => "LEAVING",
         _ => "ACTIVE",
     };
-    let votes = view.directory.placements().filter(|p| p.speakers().any(|n| n == node.id));
-    Member {
+    let groups = view.directory.placements().filter(|p| p.speakers().any(|id| id == node.id));
+    pb::Member {
         id: node.id,
         region: node.region.clone(),
         state: state.to_owned(),
-        voter_of: votes.map(|p| p.group).collect(),
+        voter_of: groups.map(|placement| placement.group).collect(),
     }
 }
 
-fn moving(view: &View, placement: &record::AccountPlacement) -> AccountMove {
+fn to_migration(view: &View, placement: &record::AccountPlacement) -> pb::AccountMove {
     let account = AccountId::from_u64(placement.account).ok();
     let group = account.and_then(|account| view.group_of(account).ok());
-    AccountMove {
+    pb::AccountMove {
         account_id: format!("{:012}", placement.account),
         from: placement.previous,
         to: placement.group,
@@ -110,218 +77,171 @@ fn moving(view: &View, placement: &record::AccountPlacement) -> AccountMove {
     }
 }
 
-methods! {
-    MembershipService for MembershipHandler;
-    describe_membership(DescribeMembershipRequest) -> DescribeMembershipResponse;
-    create_join_token(CreateJoinTokenRequest) -> CreateJoinTokenResponse;
-    drain_node(DrainNodeRequest) -> DrainNodeResponse;
-    retire_node(RetireNodeRequest) -> RetireNodeResponse;
-    evict_node(EvictNodeRequest) -> EvictNodeResponse;
-    transfer_leader(TransferLeaderRequest) -> TransferLeaderResponse;
-    add_group(AddGroupRequest) -> AddGroupResponse;
-    move_account(MoveAccountRequest) -> MoveAccountResponse;
-    recover_cluster(RecoverClusterRequest) -> RecoverClusterResponse;
+/// Issues a federation token that allows nothing but registering one new node.
+pub(crate) async fn create_join_token(
+    cx: &Context,
+    request: pb::CreateJoinTokenRequest,
+) -> Result<pb::CreateJoinTokenResponse, ApiError> {
+    let caller = confirm_operator(cx, "tidegate:CreateJoinToken", "*").await?;
+    let pb::CreateJoinTokenRequest { id, region, lifetime } = request;
+    let region = RegionName::new(&region).map_err(|error| ApiError::invalid(error.to_string()))?;
+    let cluster = cx.cluster()?;
+    let view = cluster.views.load();
+    if id == 0 || view.directory.node(id).is_some() || view.directory.departed(id).is_some() {
+        let message = format!("n{id} can't join: a number that no node has or had is needed");
+        return Err(ApiError::invalid(message));
+    }
+    let lifetime = lifetime.as_ref().map(wire::parse_duration).transpose()?;
+    let seconds = lifetime.unwrap_or(JOIN_TOKEN_LIFETIME).as_secs();
+    let input = GetFederationToken {
+        name: format!("join-n{id}"),
+        duration_seconds: u32::try_from(seconds.max(1)).unwrap_or(u32::MAX),
+        policies: vec![join_token::policy(id, region.as_str())],
+        tags: Vec::new(),
+    };
+    let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
+    let issued =
+        get_federation_token(&view, &caller, &input, cx.now(), &mut entropy, cx.cluster_key())?;
+    let session = &issued.session;
+    // A voter will handle `RegisterNode`, so a session that only this node accepts is useless.
+    if let Some(group) = issuing_group(cluster, session, cx.head().is_forwarded())? {
+        return Err(cx.forward_to(group).into());
+    }
+    // The new node trusts these nodes for the contents of the directory.
+    let voters =
+        view.directory.nodes().filter(|node| view.directory.votes(node.id, GroupId::DIRECTORY));
+    let addresses = voters.map(|node| node.client_address.clone());
+    let token = JoinToken {
+        addresses: addresses.take(JOIN_TOKEN_ADDRESSES).collect(),
+        access_key_id: session.access_key_id.clone(),
+        secret_access_key: session.secret.expose().to_owned(),
+        session_token: issued.token,
+    };
+    Ok(pb::CreateJoinTokenResponse {
+        token: token.to_text(),
+        expiration: Some(wire::timestamp(UnixMillis(session.expires))),
+    })
 }
 
-impl MembershipHandler {
-    async fn describe_membership(
-        &self,
-        request: Request<DescribeMembershipRequest>,
-    ) -> Result<Response<DescribeMembershipResponse>, Status> {
-        let cluster = &self.0;
-        let caller = wire::caller(&request)?;
-        check(&caller, "tidegate:DescribeCluster", "*").map_err(refuse)?;
-        let view = wire::ReadView::present(cluster);
-        let operates =
-            view.directory.cluster().is_some_and(|c| c.operator == caller.account.as_u64());
-        // Where accounts live is not for other accounts.
-        let shown =
-            |p: &&record::AccountPlacement| operates || p.account == caller.account.as_u64();
-        Ok(Response::new(DescribeMembershipResponse {
-            nodes: view.directory.nodes().map(|node| member(&view, node)).collect(),
-            moves: view.directory.moving().filter(shown).map(|p| moving(&view, p)).collect(),
-            evidence: Some(wire::evidence(cluster, &view, &[GroupId::DIRECTORY])?),
-        }))
+pub(crate) async fn drain_node(
+    cx: &Context,
+    request: pb::DrainNodeRequest,
+) -> Result<pb::DrainNodeResponse, ApiError> {
+    let change = Change::Drain(DrainNode { node: request.id, end: request.end });
+    let metadata = commit_as_operator(cx, "tidegate:DrainNode", change.into()).await?;
+    if !request.end {
+        let node = NodeId(request.id);
+        decommission::wait_for_leadership_transfer(cx.cluster()?, node, cx.remaining()).await?;
     }
+    Ok(pb::DrainNodeResponse { metadata })
+}
 
-    async fn create_join_token(
-        &self,
-        request: Request<CreateJoinTokenRequest>,
-    ) -> Result<Response<CreateJoinTokenResponse>, Status> {
-        let cluster = &self.0;
-        let action = "tidegate:CreateJoinToken";
-        let caller = confirmed(cluster, operator(cluster, &request, action)?, action).await?;
-        let CreateJoinTokenRequest { id, region, lifetime } = request.into_inner();
-        let region = RegionName::new(&region).map_err(|e| invalid(e.to_string()))?;
-        attestation::settled(cluster).await;
-        let view = wire::ReadView::present(cluster);
-        let taken = view.directory.node(id).is_some() || view.directory.departed(id).is_some();
-        if id == 0 || taken {
-            return Err(invalid(format!(
-                "n{id} can't join: a number that no node has or had is needed"
-            )));
-        }
-        let lifetime = lifetime.as_ref().map(wire::read_duration).transpose()?;
-        let seconds = lifetime.unwrap_or(JOIN_DEFAULT).as_secs();
-        let asked = GetFederationToken {
-            name: format!("join-n{id}"),
-            duration_seconds: u32::try_from(seconds.max(1)).unwrap_or(u32::MAX),
-            policies: vec![join_token::policy(id, region.as_str())],
-            tags: Vec::new(),
-        };
-        let mut entropy = |bytes: &mut [u8]| cluster.platform.entropy(bytes);
-        let now = cluster.platform.wall();
-        let key = &cluster.cluster_key;
-        let issued = get_federation_token(&view, &caller, &asked, now, &mut entropy, key);
-        let issued = issued.map_err(refuse)?;
-        // Only a voter takes the call that the token is for.
-        if let Some(group) =
-            crate::forward::sessions::better_at(cluster, &issued.session).map_err(refuse)?
-        {
-            let _no_door = forward::want(group);
-            return Err(refuse(forward::elsewhere()));
-        }
-        // The new node believes these about the directory.
-        let serving =
-            view.directory.nodes().filter(|n| view.directory.votes(n.id, GroupId::DIRECTORY));
-        let session = &issued.session;
-        let token = JoinToken {
-            addresses: serving.map(|n| n.client_address.clone()).take(JOIN_ADDRESSES).collect(),
-            access_key_id: session.access_key_id.clone(),
-            secret_access_key: session.secret.expose().to_owned(),
-            session_token: issued.token,
-        };
-        Ok(Response::new(CreateJoinTokenResponse {
-            token: token.to_text(),
-            expiration: Some(wire::timestamp(UnixMillis(session.expires))),
-        }))
-    }
+pub(crate) async fn retire_node(
+    cx: &Context,
+    request: pb::RetireNodeRequest,
+) -> Result<pb::RetireNodeResponse, ApiError> {
+    disconnects(cx, request.id);
+    let change = Change::Retire(RetireNode { node: request.id, replacement: request.replacement });
+    let metadata = commit_as_operator(cx, "tidegate:RetireNode", change.into()).await?;
+    Ok(pb::RetireNodeResponse { metadata })
+}
 
-    async fn drain_node(
-        &self,
-        request: Request<DrainNodeRequest>,
-    ) -> Result<Response<DrainNodeResponse>, Status> {
-        let DrainNodeRequest { request_id, id, end } = request.get_ref();
-        let change = Change::Drain(DrainNode { node: *id, end: *end });
-        let done = self.change(&request, "tidegate:DrainNode", request_id, change).await?;
-        if !*end {
-            tidegate_controllers::membership::decommission::handed_over(&self.0, NodeId(*id))
-                .await
-                .map_err(refuse)?;
-        }
-        Ok(Response::new(DrainNodeResponse { metadata: Some(done.1) }))
-    }
+pub(crate) async fn evict_node(
+    cx: &Context,
+    request: pb::EvictNodeRequest,
+) -> Result<pb::EvictNodeResponse, ApiError> {
+    disconnects(cx, request.id);
+    let change = Change::Evict(EvictNode { node: request.id });
+    let metadata = commit_as_operator(cx, "tidegate:EvictNode", change.into()).await?;
+    Ok(pb::EvictNodeResponse { metadata })
+}
 
-    async fn retire_node(
-        &self,
-        request: Request<RetireNodeRequest>,
-    ) -> Result<Response<RetireNodeResponse>, Status> {
-        let RetireNodeRequest { request_id, id, replacement } = request.get_ref();
-        let change = Change::Retire(RetireNode { node: *id, replacement: *replacement });
-        let done = self.change(&request, "tidegate:RetireNode", request_id, change).await?;
-        Ok(Response::new(RetireNodeResponse { metadata: Some(done.1) }))
+pub(crate) async fn transfer_leader(
+    cx: &Context,
+    request: pb::TransferLeaderRequest,
+) -> Result<pb::TransferLeaderResponse, ApiError> {
+    confirm_operator(cx, "tidegate:TransferLeader", "*").await?;
+    let cluster = cx.cluster()?;
+    // Leaders accept a transfer request only from a voter of the directory.
+    if cluster.group(GroupId::DIRECTORY).is_none() {
+        return Err(cx.forward_to(GroupId::DIRECTORY).into());
     }
+    let pb::TransferLeaderRequest { id, mut groups } = request;
+    let view = cluster.views.load();
+    let is_voter = |group: u32| {
+        let placement = view.directory.placement(GroupId(group));
+        placement.is_some_and(|placement| placement.voters.contains(&id))
+    };
+    if groups.is_empty() {
+        groups = view.directory.placements().map(|p| p.group).filter(|g| is_voter(*g)).collect();
+    }
+    if groups.is_empty() {
+        return Err(ApiError::invalid(format!("n{id} votes in no group")));
+    }
+    if let Some(group) = groups.iter().find(|group| !is_voter(**group)) {
+        return Err(ApiError::invalid(format!("n{id} does not vote in g{group}")));
+    }
+    cx.run_to_completion();
+    for group in &groups {
+        decommission::transfer_leader(cluster, GroupId(*group), NodeId(id), cx.remaining()).await?;
+    }
+    Ok(pb::TransferLeaderResponse { groups })
+}
 
-    async fn evict_node(
-        &self,
-        request: Request<EvictNodeRequest>,
-    ) -> Result<Response<EvictNodeResponse>, Status> {
-        let EvictNodeRequest { request_id, id } = request.get_ref();
-        let change = Change::Evict(EvictNode { node: *id });
-        let done = self.change(&request, "tidegate:EvictNode", request_id, change).await?;
-        Ok(Response::new(EvictNodeResponse { metadata: Some(done.1) }))
-    }
+pub(crate) async fn add_group(
+    cx: &Context,
+    request: pb::AddGroupRequest,
+) -> Result<pb::AddGroupResponse, ApiError> {
+    let caller = confirm_operator(cx, "tidegate:AddGroup", "*").await?;
+    let change = Change::AddGroup(AddGroup { voters: request.voters });
+    let result = cx.commit_to_directory(&caller, change.into()).await?;
+    let metadata = wire::write_metadata(cx, &result)?;
+    let placement = match result.reply.reply {
+        Some(Reply::Placement(placement)) => placement,
+        _ => record::Placement::default(),
+    };
+    Ok(pb::AddGroupResponse { group: placement.group, region: placement.region, metadata })
+}
 
-    async fn transfer_leader(
-        &self,
-        request: Request<TransferLeaderRequest>,
-    ) -> Result<Response<TransferLeaderResponse>, Status> {
-        let cluster = &self.0;
-        let action = "tidegate:TransferLeader";
-        let caller = operator(cluster, &request, action)?;
-        confirmed(cluster, caller, action).await?;
-        // Leaders believe voters of the directory that an operator wants it.
-        if cluster.group(GroupId::DIRECTORY).is_none() && forward::want(GroupId::DIRECTORY) {
-            return Err(refuse(forward::elsewhere()));
-        }
-        let TransferLeaderRequest { id, mut groups } = request.into_inner();
-        let view = cluster.views.load();
-        let votes = |group: u32| {
-            let placement = view.directory.placement(GroupId(group));
-            placement.is_some_and(|placement| placement.voters.contains(&id))
-        };
-        if groups.is_empty() {
-            groups = view.directory.placements().map(|p| p.group).filter(|g| votes(*g)).collect();
-        }
-        if groups.is_empty() {
-            return Err(invalid(format!("n{id} votes in no group")));
-        }
-        if let Some(group) = groups.iter().find(|group| !votes(**group)) {
-            return Err(invalid(format!("n{id} does not vote in g{group}")));
-        }
-        for group in &groups {
-            let handed = cluster.transfer_leader(GroupId(*group), NodeId(id), cluster.patience());
-            handed.await.map_err(refuse)?;
-        }
-        Ok(Response::new(TransferLeaderResponse { groups }))
-    }
+pub(crate) async fn move_account(
+    cx: &Context,
+    request: pb::MoveAccountRequest,
+) -> Result<pb::MoveAccountResponse, ApiError> {
+    let account: AccountId =
+        request.account_id.parse().map_err(|_| ApiError::invalid("an account has 12 digits"))?;
+    let caller = confirm_operator(cx, "tidegate:MoveAccount", &cx.account_arn(account)).await?;
+    let change = Change::Move(MoveAccount { account: account.as_u64(), group: request.group });
+    let result = cx.commit_to_directory(&caller, change.into()).await?;
+    let from = match &result.reply.reply {
+        Some(Reply::AccountPlacement(placement)) => placement.previous,
+        _ => 0,
+    };
+    Ok(pb::MoveAccountResponse { from, metadata: wire::write_metadata(cx, &result)? })
+}
 
-    async fn add_group(
-        &self,
-        request: Request<AddGroupRequest>,
-    ) -> Result<Response<AddGroupResponse>, Status> {
-        let AddGroupRequest { request_id, voters } = request.get_ref();
-        let change = Change::AddGroup(AddGroup { voters: voters.clone() });
-        let done = self.change(&request, "tidegate:AddGroup", request_id, change).await?;
-        let (reply, metadata) = done;
-        let placement = match reply.reply {
-            Some(Reply::Placement(placement)) => placement,
-            _ => record::Placement::default(),
-        };
-        Ok(Response::new(AddGroupResponse {
-            group: placement.group,
-            region: placement.region,
-            metadata: Some(metadata),
-        }))
+/// Plans or executes a recovery. Its steps have their own timeouts, not the request's deadline.
+pub(crate) async fn recover_cluster(
+    cx: &Context,
+    request: pb::RecoverClusterRequest,
+) -> Result<pb::RecoverClusterResponse, ApiError> {
+    // There is no quorum that could confirm the caller, so the local view has to suffice.
+    cx.authorize_operator("tidegate:RecoverCluster", "*")?;
+    let api = cx.api()?;
+    let recovery = RecoveryRequest {
+        voters: request.voters,
+        caller: cx.caller()?.reference.clone(),
+        request_id: cx.next_idempotency_key()?,
+        signed: Signed { order: request.order, signature: request.order_signature },
+    };
+    if request.execute {
+        cx.run_to_completion();
     }
-
-    async fn move_account(
-        &self,
-        request: Request<MoveAccountRequest>,
-    ) -> Result<Response<MoveAccountResponse>, Status> {
-        let MoveAccountRequest { request_id, account_id, group } = request.get_ref();
-        let account: AccountId =
-            account_id.parse().map_err(|_| invalid("an account has 12 digits"))?;
-        let change = Change::Move(MoveAccount { account: account.as_u64(), group: *group });
-        let moved = account_arn(&self.0.views.load(), account);
-        let need = ("tidegate:MoveAccount", moved.as_str());
-        let done = self.change_on(&request, need, request_id, change).await?;
-        let (reply, metadata) = done;
-        let from = match reply.reply {
-            Some(Reply::AccountPlacement(placement)) => placement.previous,
-            _ => 0,
-        };
-        Ok(Response::new(MoveAccountResponse { from, metadata: Some(metadata) }))
-    }
-
-    async fn recover_cluster(
-        &self,
-        request: Request<RecoverClusterRequest>,
-    ) -> Result<Response<RecoverClusterResponse>, Status> {
-        let cluster = &self.0;
-        // No quorum could confirm more than what this node knows of the caller.
-        let caller = operator(cluster, &request, "tidegate:RecoverCluster")?;
-        let RecoverClusterRequest { voters, execute, order, order_signature } =
-            request.into_inner();
-        let wanted = conduct::Wanted {
-            voters,
-            caller: caller.reference,
-            request_id: wire::request_id(cluster, String::new()),
-            signed: Signed { order, signature: order_signature },
-        };
-        // It goes on where the caller goes away.
-        let recovery = tokio::spawn(conduct::recover(Arc::clone(cluster), wanted, execute));
-        let done = recovery.await.map_err(|e| Status::internal(e.to_string()))?;
-        done.map(Response::new).map_err(refuse)
-    }
+    let recovered = Box::pin(conduct::recover(
+        Arc::clone(&api.cluster),
+        Arc::clone(&api.controllers.admissions),
+        Arc::clone(&api.controllers.recovery_lock),
+        recovery,
+        request.execute,
+    ));
+    Ok(recovered.await?)
 }

@@ -1,71 +1,81 @@
-//! Arrivals of all changes, as seen from any node. The leader of a group measures each; the others
-//! hear how far every node has come.
+//! Streams the arrival of every change at every node.
+//!
+//! Only a group's leader measures how long an arrival took. Other nodes infer arrivals from the
+//! positions that their peers gossip.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use futures::Stream;
-use tidegate_proto::propagation::v1::{Arrival, WatchPropagationResponse};
+use tidegate_cluster::{
+    Cluster,
+    gossip::{self, Input},
+};
+use tidegate_proto::propagation::v1 as pb;
 use tidegate_replica::{Clock, Dot, GroupId, NodeId, Origin, PropagationEvent};
-use tidegate_service::Caller;
+use tidegate_service::{Caller, ServiceError, check, is_operator};
 use tokio::sync::broadcast::{
     Receiver,
     error::{RecvError, TryRecvError},
 };
-use tonic::Status;
 
-use super::{ANSWER_MAX, arrival, ask, watching};
-use tidegate_cluster::{
-    cluster::Cluster,
-    gossip::{self, Input},
-};
+use super::{GOSSIP_TIMEOUT, measured_arrival, query_gossip, region_of, unmeasured_arrival};
+use crate::error::ApiError;
 
-/// How often a watch looks at what the node has heard of the others, and whether its caller may
-/// still watch.
-const LOOK_EVERY: Duration = Duration::from_millis(250);
+pub(super) const ACTION: &str = "tidegate:WatchPropagation";
+/// How often a watch polls the peers' positions and reauthorizes its caller.
+const POLL_INTERVAL: Duration = Duration::from_millis(250);
 
-/// How far each node has come in each generation of a group, as far as the watcher was told.
+/// The highest position that the client has been sent, per node and origin.
 #[derive(Debug, Default)]
-struct Told(BTreeMap<(NodeId, Origin), u64>);
+struct Reported(BTreeMap<(NodeId, Origin), u64>);
 
-impl Told {
-    /// Notes a position, and gives whether it is news.
-    fn note(&mut self, node: NodeId, Dot { origin, sequence: position }: Dot) -> bool {
-        let told = self.0.entry((node, origin)).or_default();
-        let news = position > *told;
-        *told = position.max(*told);
-        news
+impl Reported {
+    /// Records a position, and returns true if it is new.
+    fn advance(&mut self, node: NodeId, Dot { origin, sequence: position }: Dot) -> bool {
+        let highest = self.0.entry((node, origin)).or_default();
+        let is_new = position > *highest;
+        *highest = position.max(*highest);
+        is_new
     }
 
-    /// Notes how far a node is, and gives what of it is news.
-    fn hear(&mut self, node: NodeId, published: &Clock) -> Vec<(GroupId, u64)> {
+    /// Records a node's positions, and returns the new ones in Raft groups.
+    fn advance_node(&mut self, node: NodeId, published: &Clock) -> Vec<(GroupId, u64)> {
         let dots = published.iter().map(|(origin, sequence)| Dot { origin, sequence });
-        let news = dots.filter(|dot| self.note(node, *dot));
-        news.filter_map(|dot| Some((dot.origin.group()?, dot.sequence))).collect()
+        let new = dots.filter(|dot| self.advance(node, *dot));
+        new.filter_map(|dot| Some((dot.origin.group()?, dot.sequence))).collect()
     }
 
-    /// The same for all nodes.
-    fn hear_all(
-        &mut self,
-        cluster: &Cluster,
-        status: &gossip::Status,
-    ) -> Vec<(NodeId, GroupId, u64)> {
-        let peers = status.peers.iter().filter(|p| p.node != cluster.me);
-        let all = peers.map(|p| (p.node, &p.published)).chain([(cluster.me, &status.published)]);
-        let mut news = Vec::new();
-        for (node, published) in all {
-            let of = |(group, position)| (node, group, position);
-            news.extend(self.hear(node, published).into_iter().map(of));
+    /// Like [`Self::advance_node`], for all nodes. `me` is this node.
+    fn advance_all(&mut self, me: NodeId, status: &gossip::Status) -> Vec<(NodeId, GroupId, u64)> {
+        let peers = status.peers.iter().filter(|peer| peer.node != me);
+        let nodes = peers.map(|peer| (peer.node, &peer.published)).chain([(me, &status.published)]);
+        let mut new = Vec::new();
+        for (node, published) in nodes {
+            let at_node = |(group, position)| (node, group, position);
+            new.extend(self.advance_node(node, published).into_iter().map(at_node));
         }
-        news
+        new
     }
 }
 
-/// An event that waits already.
-fn waiting(events: &mut Receiver<PropagationEvent>, skipped: &mut u64) -> Option<PropagationEvent> {
+/// Authorizes the caller on the current view. Returns the only group that it may watch; `None` for
+/// an operator, who may watch all.
+fn reauthorize(cluster: &Cluster, caller: &Caller) -> Result<Option<GroupId>, ServiceError> {
+    let (view, mut caller) = (cluster.views.load(), caller.clone());
+    caller.renew(&view, cluster.platform.wall())?;
+    check(&caller, ACTION, "*")?;
+    Ok((!is_operator(&view, &caller)).then_some(caller.group))
+}
+
+/// Returns a buffered event without waiting, and counts dropped ones in `skipped`.
+fn try_next(
+    events: &mut Receiver<PropagationEvent>,
+    skipped: &mut u64,
+) -> Option<PropagationEvent> {
     match events.try_recv() {
-        Ok(happened) => Some(happened),
-        Err(TryRecvError::Lagged(n)) => {
-            *skipped += n;
+        Ok(event) => Some(event),
+        Err(TryRecvError::Lagged(count)) => {
+            *skipped += count;
             events.try_recv().ok()
         }
         Err(TryRecvError::Empty | TryRecvError::Closed) => None,
@@ -75,61 +85,61 @@ fn waiting(events: &mut Receiver<PropagationEvent>, skipped: &mut u64) -> Option
 fn response(
     group: GroupId,
     revision: u64,
-    arrival: Arrival,
+    arrival: pb::Arrival,
     skipped: &mut u64,
-) -> WatchPropagationResponse {
+) -> pb::WatchPropagationResponse {
     let skipped = core::mem::take(skipped);
-    WatchPropagationResponse { group: group.0, revision, arrival: Some(arrival), skipped }
+    pb::WatchPropagationResponse { group: group.0, revision, arrival: Some(arrival), skipped }
 }
 
-/// Each arrival from now on of a change that the caller may know of.
+/// Returns the future arrivals that the caller may see. It fails once the caller loses permission.
 pub(super) fn arrivals(
     cluster: Arc<Cluster>,
     caller: Caller,
-) -> impl Stream<Item = Result<WatchPropagationResponse, Status>> + Send {
+) -> impl Stream<Item = Result<pb::WatchPropagationResponse, ApiError>> + Send {
     let mut events = cluster.gossip.events.subscribe();
     async_stream::try_stream! {
         let mut skipped = 0;
-        let mut told = Told::default();
-        told.hear_all(&cluster, &ask(&cluster, ANSWER_MAX, Input::Status).await?);
-        let mut look_at = cluster.platform.monotonic() + LOOK_EVERY;
+        let mut reported = Reported::default();
+        let initial = query_gossip(&cluster, GOSSIP_TIMEOUT, Input::Status).await?;
+        reported.advance_all(cluster.me, &initial);
+        let mut next_poll = cluster.platform.monotonic() + POLL_INTERVAL;
         loop {
-            let left = look_at.saturating_sub(cluster.platform.monotonic());
-            let mut next = match tokio::time::timeout(left, events.recv()).await {
-                Ok(Ok(happened)) => Some(happened),
-                Ok(Err(RecvError::Lagged(n))) => { skipped += n; None }
+            let timeout = next_poll.saturating_sub(cluster.platform.monotonic());
+            let mut next = match tokio::time::timeout(timeout, events.recv()).await {
+                Ok(Ok(event)) => Some(event),
+                Ok(Err(RecvError::Lagged(count))) => {
+                    skipped += count;
+                    None
+                }
                 Ok(Err(RecvError::Closed)) => return,
-                Err(_silence) => None,
+                Err(_elapsed) => None,
             };
-            let only = watching(&cluster, &caller)?;
-            let concerns = |group: GroupId| only.is_none_or(|own| own == group);
-            // Events that the status below rests on were sent before it: they say more, so they are
-            // told first.
-            let status = if cluster.platform.monotonic() >= look_at {
-                look_at = cluster.platform.monotonic() + LOOK_EVERY;
-                Some(ask(&cluster, ANSWER_MAX, Input::Status).await?)
+            let only_group = reauthorize(&cluster, &caller)?;
+            let is_visible = |group: GroupId| only_group.is_none_or(|only| only == group);
+            let status = if cluster.platform.monotonic() >= next_poll {
+                next_poll = cluster.platform.monotonic() + POLL_INTERVAL;
+                Some(query_gossip(&cluster, GOSSIP_TIMEOUT, Input::Status).await?)
             } else {
                 None
             };
-            next = next.or_else(|| waiting(&mut events, &mut skipped));
-            while let Some(happened) = next.take() {
-                // What nodes write has receipts of its own, and other accounts' changes are none of
-                // the caller's business.
-                if let Some(group) = happened.dot.origin.group().filter(|g| concerns(*g)) {
-                    let revision = happened.dot.sequence;
-                    told.note(happened.node, happened.dot);
-                    yield response(group, revision, arrival(&happened), &mut skipped);
+            // Events were sent before the status that includes them. They have timings, so they
+            // take precedence.
+            next = next.or_else(|| try_next(&mut events, &mut skipped));
+            while let Some(event) = next.take() {
+                // Writes to a node-local log are reported by the request that made them.
+                if let Some(group) = event.dot.origin.group().filter(|group| is_visible(*group)) {
+                    reported.advance(event.node, event.dot);
+                    let arrival = measured_arrival(&event);
+                    yield response(group, event.dot.sequence, arrival, &mut skipped);
                 }
-                next = waiting(&mut events, &mut skipped);
+                next = try_next(&mut events, &mut skipped);
             }
             let Some(status) = status else { continue };
             let view = cluster.views.load();
-            let region = |node: NodeId| view.directory.node(node.0).map(|n| n.region.clone());
-            for (node, group, revision) in told.hear_all(&cluster, &status) {
-                if concerns(group) {
-                    let region = region(node).unwrap_or_default();
-                    let arrival =
-                        Arrival { node: node.to_string(), region, ..Arrival::default() };
+            for (node, group, revision) in reported.advance_all(cluster.me, &status) {
+                if is_visible(group) {
+                    let arrival = unmeasured_arrival(node, region_of(&view, node));
                     yield response(group, revision, arrival, &mut skipped);
                 }
             }
@@ -142,26 +152,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_position_is_news_once_and_never_again_when_it_is_old() {
+    fn each_position_is_reported_once() {
         let (node, group) = (NodeId(4), GroupId(1));
         let origin = |generation| Origin::Group { group, generation };
         let at = |position| Clock::from_iter([(origin(0), position)]);
-        let mut told = Told::default();
-        assert_eq!(told.hear(node, &at(5)), [(group, 5)]);
-        assert!(
-            told.note(node, Dot { origin: origin(0), sequence: 7 }),
-            "an event that was measured"
-        );
+        let mut reported = Reported::default();
+        assert_eq!(reported.advance_node(node, &at(5)), [(group, 5)]);
+        assert!(reported.advance(node, Dot { origin: origin(0), sequence: 7 }), "a measured event");
         for old in [5, 7] {
-            assert!(told.hear(node, &at(old)).is_empty());
+            assert!(reported.advance_node(node, &at(old)).is_empty());
         }
-        assert_eq!(told.hear(node, &at(9)), [(group, 9)]);
-        assert_eq!(told.hear(NodeId(5), &at(9)), [(group, 9)], "each node for itself");
-        let anew = Clock::from_iter([(origin(0), 9), (origin(1), 2)]);
-        assert_eq!(
-            told.hear(node, &anew),
-            [(group, 2)],
-            "positions of a new generation begin anew"
-        );
+        assert_eq!(reported.advance_node(node, &at(9)), [(group, 9)]);
+        assert_eq!(reported.advance_node(NodeId(5), &at(9)), [(group, 9)], "nodes are independent");
+        let recovered = Clock::from_iter([(origin(0), 9), (origin(1), 2)]);
+        assert_eq!(reported.advance_node(node, &recovered), [(group, 2)], "a new generation");
     }
 }

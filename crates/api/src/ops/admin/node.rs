@@ -1,0 +1,108 @@
+//! Reports the health of the node that receives the request.
+
+use std::time::Duration;
+
+use tidegate_cluster::{Cluster, forks, propagation_delay::Model};
+use tidegate_controllers::{consistency_check::Fenced, key_rotation};
+use tidegate_model::GroupState;
+use tidegate_proto::cluster::v1 as pb;
+use tidegate_replica::GroupId;
+use tidegate_service::is_operator;
+
+use crate::{context::Context, error::ApiError, ops::wire};
+
+/// Most roles in `roles_trusting_names`.
+const ROLES_MAX: usize = 100;
+
+pub(crate) async fn describe(
+    cx: &Context,
+    _request: pb::DescribeNodeRequest,
+) -> Result<pb::DescribeNodeResponse, ApiError> {
+    cx.authorize("tidegate:DescribeNode", "*")?;
+    let api = cx.api()?;
+    let cluster = &api.cluster;
+    if !is_operator(&cluster.views.load(), cx.caller()?) {
+        return Ok(public_health(cluster));
+    }
+    // These fields reveal other accounts, and how their secrets are stored.
+    let (fenced, repaired) = api.controllers.fences.all();
+    let seconds = cluster.metrics.last_backup.get();
+    Ok(pb::DescribeNodeResponse {
+        last_backup: (seconds > 0).then_some(prost_types::Timestamp { seconds, nanos: 0 }),
+        sealing_keys: cluster.cluster_key.sealing_keys().map(key_name).collect(),
+        sealed_secrets: if cluster.votes_nowhere() { Vec::new() } else { sealed_secrets(cluster) },
+        recovery_key: cluster.recovery_key.map(hex::encode).unwrap_or_default(),
+        roles_trusting_names: roles_trusting_names(cluster),
+        forks: forks::describe(cluster),
+        fenced: fenced.iter().map(to_fenced_account).collect(),
+        mended: repaired,
+        ..public_health(cluster)
+    })
+}
+
+/// Returns the fields that callers of any account may see.
+fn public_health(cluster: &Cluster) -> pb::DescribeNodeResponse {
+    let (model, seed, frozen) = cluster.propagation_delay.setting();
+    let (certificate, authority) = cluster.own.expires;
+    let uptime = cluster.platform.monotonic().saturating_sub(cluster.own.started);
+    let staleness_soft = Duration::from_millis(cluster.config.limits.staleness_soft_ms);
+    pb::DescribeNodeResponse {
+        node: cluster.me.to_string(),
+        region: cluster.region.to_string(),
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        build: if cfg!(debug_assertions) { "debug" } else { "release" }.to_owned(),
+        uptime: Some(wire::duration(uptime)),
+        now: Some(wire::timestamp(cluster.platform.real_wall())),
+        certificate_expires: certificate.map(wire::timestamp),
+        authority_expires: authority.map(wire::timestamp),
+        disk_available: cluster.own.engine.available_bytes(),
+        disk_reserve: cluster.config.store.reserve_bytes,
+        alarms: cluster.metrics.alarms.get(),
+        digest_mismatches: cluster.metrics.digest_mismatches.get(),
+        staleness_soft: Some(wire::duration(staleness_soft)),
+        propagation_model: if model == Model::Instant { String::new() } else { model.to_string() },
+        propagation_seed: seed,
+        propagation_frozen: frozen,
+        held_changes: cluster.propagation_delay.held().len() as u64,
+        learning: learning_groups(cluster),
+        ..pb::DescribeNodeResponse::default()
+    }
+}
+
+fn key_name(key: u32) -> String {
+    format!("{key:08x}")
+}
+
+fn to_fenced_account(fenced: &Fenced) -> pb::FencedAccount {
+    pb::FencedAccount {
+        account_id: format!("{:012}", fenced.account),
+        group: fenced.group.0,
+        differs_from: fenced.with.to_string(),
+        fetching: fenced.fetching,
+    }
+}
+
+fn sealed_secrets(cluster: &Cluster) -> Vec<pb::SealedSecrets> {
+    let counts = key_rotation::uses(&cluster.views.load()).into_iter();
+    counts
+        .map(|(key, secrets)| pb::SealedSecrets {
+            sealing_key: key.map(key_name).unwrap_or_default(),
+            secrets,
+        })
+        .collect()
+}
+
+fn roles_trusting_names(cluster: &Cluster) -> Vec<String> {
+    let view = cluster.views.load();
+    let accounts = view.groups.values().flat_map(GroupState::accounts);
+    let roles = accounts.filter(|a| a.account().is_some()).flat_map(|a| a.roles_trusting_names());
+    roles.take(ROLES_MAX).collect()
+}
+
+/// Returns the groups to which the directory assigns this node, but in which it does not vote yet.
+fn learning_groups(cluster: &Cluster) -> Vec<u32> {
+    let view = cluster.views.load();
+    let assigned = view.directory.placements().filter(|p| p.voters.contains(&cluster.me.0));
+    let is_voter = |group| cluster.group(GroupId(group)).is_some_and(|g| g.is_full_voter());
+    assigned.map(|placement| placement.group).filter(|group| !is_voter(*group)).collect()
+}

@@ -1,0 +1,93 @@
+//! Resolves the endpoints of the identity providers that console users sign in with.
+
+use tidegate_authn::{Discovery, SamlMetadata};
+use tidegate_cluster::Cluster;
+use tidegate_model::{
+    AccountState, ResourceKind,
+    resource::{Body, OidcProvider, Resource},
+    sign_in::Provider,
+};
+use tidegate_policy::AccountId;
+use tidegate_service::{Reason, ServiceError};
+
+use crate::{context::Context, error::ApiError, ops::federation::provider_name};
+
+/// Finds the IAM OIDC or SAML provider with the given ARN.
+///
+/// # Errors
+/// `NoSuchEntity` if the account has none.
+pub fn find_in_iam<'a>(account: &'a AccountState, arn: &str) -> Result<&'a Resource, ServiceError> {
+    let find = |kind: ResourceKind| {
+        account.resources(kind).map(|r| &r.value).find(|r| kind.arn(account, "", &r.name) == arn)
+    };
+    find(ResourceKind::OidcProvider).or_else(|| find(ResourceKind::SamlProvider)).ok_or_else(|| {
+        let message = format!("The account has no identity provider {arn}.");
+        ServiceError::new(Reason::NoSuchEntity, message)
+    })
+}
+
+/// Returns the URL that a provider redirects to. Each has its own, which prevents mix-up attacks.
+pub fn redirect_url(origin: &str, account: AccountId, name: &str, provider: &Provider) -> String {
+    let protocol = if provider.issuer.is_empty() { "saml" } else { "signin/oidc" };
+    format!("{origin}/{protocol}/{account}/{name}")
+}
+
+/// Fills in the provider's endpoints. They are stored, so that an unauthenticated visit to the
+/// sign-in page causes no outbound request.
+pub(super) async fn resolve_endpoints(
+    cx: &Context,
+    provider: &mut Provider,
+) -> Result<(), ApiError> {
+    let is_development = Cluster::development(&cx.cluster()?.views.load());
+    let resource = find_in_iam(&cx.caller()?.state, &provider.arn)?;
+    match &resource.body {
+        Some(Body::OidcProvider(oidc))
+            if oidc.client_ids.contains(&provider.client_id) && !provider.allows_unsolicited =>
+        {
+            let discovery = discover(cx, &resource.name, oidc, is_development).await?;
+            let endpoints = discovery.authorization_endpoint.zip(discovery.token_endpoint);
+            (provider.sign_in_url, provider.token_url) = endpoints.ok_or_else(|| {
+                ApiError::invalid("The provider names no endpoints for the code flow.")
+            })?;
+            provider.issuer = discovery.issuer;
+        }
+        Some(Body::SamlProvider(saml)) if provider.client_id.is_empty() => {
+            let metadata = SamlMetadata::parse(&saml.metadata).ok();
+            provider.sign_in_url = metadata.and_then(|m| m.sign_in_url).unwrap_or_default();
+        }
+        _ => {
+            return Err(ApiError::invalid(
+                "An OIDC provider needs one of its client ids. A SAML provider has none, and only \
+                 it can send unsolicited responses.",
+            ));
+        }
+    }
+    let is_secure = provider_name(&provider.sign_in_url, is_development).is_some();
+    if is_secure || provider.sign_in_url.is_empty() && provider.allows_unsolicited {
+        return Ok(());
+    }
+    Err(ApiError::invalid("The provider names no https page that a browser can be redirected to."))
+}
+
+/// Fetches a provider's OIDC discovery document.
+async fn discover(
+    cx: &Context,
+    name: &str,
+    oidc: &OidcProvider,
+    is_development: bool,
+) -> Result<Discovery, ApiError> {
+    let (jwks, account) = (&cx.api()?.jwks, cx.caller()?.account.as_u64());
+    let mut failure = String::new();
+    for issuer in ["http", "https"].map(|scheme| format!("{scheme}://{name}")) {
+        if provider_name(&issuer, is_development).is_some() {
+            let url = format!("{}/.well-known/openid-configuration", issuer.trim_end_matches('/'));
+            let fetched = jwks.ask(account, &url, None, &oidc.thumbprints, is_development).await;
+            failure = match fetched.map(|document| Discovery::parse(&document, &issuer)) {
+                Ok(Some(discovery)) => return Ok(discovery),
+                Ok(None) => format!("{url} does not describe this issuer"),
+                Err(error) => format!("{url} can't be read: {error}"),
+            };
+        }
+    }
+    Err(ApiError::invalid(failure))
+}

@@ -1,0 +1,189 @@
+//! Tidegate's own gRPC methods, whose handlers take and return protobuf messages.
+
+use std::{collections::BTreeMap, sync::LazyLock};
+
+use bytes::Bytes;
+use futures::{StreamExt as _, future::BoxFuture};
+use prost::Message;
+
+use super::{Route, operation};
+pub use crate::ops::wire::MessageStream;
+use crate::{
+    context::Context,
+    error::ApiError,
+    operation::Operation,
+    ops::{
+        admin::{accounts, backup, cluster, development, membership, node, quotas},
+        audit, decision, hardware_tokens, propagation, quarantine, sign_in, workload,
+    },
+};
+
+/// A handler function from `I` to `O`.
+pub type Call<I, O> = for<'a> fn(&'a Context, I) -> BoxFuture<'a, Result<O, ApiError>>;
+
+/// A handler that takes and returns encoded messages, without gRPC's length prefix.
+#[derive(Clone, Copy, Debug)]
+pub enum Handler {
+    /// One request message and one response message.
+    Unary(Call<Bytes, Bytes>),
+    /// One request message and a stream of response messages.
+    ServerStreaming(Call<Bytes, MessageStream<Bytes>>),
+    /// A stream in each direction.
+    Bidirectional(Call<MessageStream<Bytes>, MessageStream<Bytes>>),
+}
+
+/// Returns the route of a method by its path, such as `/tidegate.audit.v1.AuditService/ListSinks`.
+pub fn find(path: &str) -> Option<&'static Route<Handler>> {
+    static INDEX: LazyLock<BTreeMap<&str, &Route<Handler>>> =
+        LazyLock::new(|| ROUTES.iter().map(|(path, route)| (*path, route)).collect());
+    INDEX.get(path).copied()
+}
+
+fn decode<T: Message + Default>(message: Bytes) -> Result<T, ApiError> {
+    T::decode(message).map_err(|error| ApiError::invalid(format!("invalid message: {error}")))
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "passed to `map`")]
+fn encode<T: Message>(message: T) -> Bytes {
+    message.encode_to_vec().into()
+}
+
+fn encode_stream<T: Message + 'static>(messages: MessageStream<T>) -> MessageStream<Bytes> {
+    messages.map(|message| message.map(encode)).boxed()
+}
+
+macro_rules! handler {
+    (unary $handler:path) => {
+        Handler::Unary(|cx, message| {
+            Box::pin(async move { $handler(cx, decode(message)?).await.map(encode) })
+        })
+    };
+    (streaming $handler:path) => {
+        Handler::ServerStreaming(|cx, message| {
+            Box::pin(async move { $handler(cx, decode(message)?).await.map(encode_stream) })
+        })
+    };
+    (bidirectional $handler:path) => {
+        Handler::Bidirectional(|cx, messages| {
+            let messages = messages.map(|message| decode(message?)).boxed();
+            Box::pin(async move { $handler(cx, messages).await.map(encode_stream) })
+        })
+    };
+}
+
+/// A block is headed by the package's area and the gRPC service. A row begins with the service
+/// that its audit records are attributed to.
+macro_rules! operations {
+    ($($area:ident . $rpc_service:ident {
+        $($service:ident $name:ident => $shape:ident $handler:path,
+            $kind:ident $(, $flag:ident $(($queue:ident))?)*;)*
+    })*) => {
+        /// Every method with its path.
+        pub static ROUTES: &[(&str, Route<Handler>)] = &[$($((
+            concat!(
+                "/tidegate.", stringify!($area), ".v1.", stringify!($rpc_service),
+                "/", stringify!($name),
+            ),
+            Route {
+                operation: Operation {
+                    namespace: stringify!($area),
+                    ..operation!($service, $name, $kind $(, $flag $(($queue))?)*)
+                },
+                handler: handler!($shape $handler),
+            },
+        ),)*)*];
+    };
+}
+
+operations! {
+    decision.DecisionService {
+        Tidegate Authorize => unary decision::authorize, Decision, UnsignedPayload;
+        Tidegate BatchAuthorize => unary decision::batch_authorize, Decision, UnsignedPayload;
+        Tidegate AuthorizeStream => bidirectional decision::authorize_stream,
+            Decision, UnsignedPayload, StreamingInput;
+        Tidegate Explain => unary decision::explain,
+            Read, UnsignedPayload, NoPermission, Expensive(Simulations);
+    }
+    iam.AccountService {
+        Tidegate CreateAccount => unary accounts::create, Write;
+        Tidegate GetAccount => unary accounts::get, Read;
+        Tidegate ListAccounts => unary accounts::list, Read;
+        Tidegate DeleteAccount => unary accounts::delete, Write;
+        Tidegate ListQuotas => unary quotas::list, Read;
+        Tidegate SetQuota => unary quotas::set, Write;
+    }
+    iam.IamService {
+        Tidegate ImportHardwareToken => unary hardware_tokens::import, Write;
+        Tidegate DeleteHardwareToken => unary hardware_tokens::delete, Write;
+    }
+    iam.SignInService {
+        Tidegate GetSignInProfile => unary sign_in::get_profile, Read;
+        Tidegate ListSessions => unary sign_in::list_sessions, Read;
+        Tidegate RevokeSessions => unary sign_in::revoke_sessions, Write;
+        Tidegate UnlockUser => unary sign_in::unlock_user, Write;
+        Tidegate SetRootPassword => unary sign_in::set_root_password, Write;
+        Tidegate CancelRootRecovery => unary sign_in::cancel_root_recovery, Write;
+        Tidegate GetSignInSettings => unary sign_in::get_settings, Read;
+        Tidegate SetSignInRules => unary sign_in::set_rules, Write;
+        Tidegate PutSignInProvider => unary sign_in::put_provider, Write;
+        Tidegate DeleteSignInProvider => unary sign_in::delete_provider, Write;
+    }
+    audit.AuditService {
+        CloudTrail LookupEvents => unary audit::lookup_events, Read, CustomAuthorization;
+        Tidegate FollowEvents => streaming audit::follow_events, Read, CustomAuthorization;
+        Tidegate ListDigests => unary audit::list_digests, Read, CustomAuthorization;
+        Tidegate ListSinks => unary audit::list_sinks, Read, CustomAuthorization;
+        Tidegate CreateSink => unary audit::create_sink, Write;
+        Tidegate DeleteSink => unary audit::delete_sink, Write;
+    }
+    propagation.PropagationService {
+        Tidegate WaitForPropagation => streaming propagation::wait, Read;
+        Tidegate WatchPropagation => streaming propagation::watch, Read;
+        Tidegate GetReplicationStatus => unary propagation::get_replication_status, Read;
+    }
+    region.QuarantineService {
+        Tidegate Quarantine => streaming quarantine::create, Write, CustomAuthorization;
+        Tidegate ListQuarantines => unary quarantine::list, Read, CustomAuthorization;
+        Tidegate LiftQuarantine => unary quarantine::lift, Write, CustomAuthorization;
+        Tidegate VoidSessions => unary quarantine::void_sessions, Write, CustomAuthorization;
+    }
+    workload.InstanceService {
+        Tidegate RegisterInstance => unary workload::register_instance, Write;
+        Tidegate ListInstances => unary workload::list_instances, Read;
+        Tidegate EndInstance => unary workload::end_instance, Write;
+    }
+    workload.WorkloadService {
+        Tidegate GetRoleCredentials => unary workload::get_role_credentials,
+            Session, Unsigned, AuditedAsRead;
+    }
+    membership.MembershipService {
+        Tidegate DescribeMembership => unary membership::describe, Read;
+        Tidegate CreateJoinToken => unary membership::create_join_token, Session;
+        Tidegate DrainNode => unary membership::drain_node, Write;
+        Tidegate RetireNode => unary membership::retire_node, Write;
+        Tidegate EvictNode => unary membership::evict_node, Write;
+        Tidegate TransferLeader => unary membership::transfer_leader, Write;
+        Tidegate AddGroup => unary membership::add_group, Write;
+        Tidegate MoveAccount => unary membership::move_account, Write;
+        Tidegate RecoverCluster => unary membership::recover_cluster, Write;
+    }
+    cluster.ClusterService {
+        Tidegate DescribeCluster => unary cluster::describe, Read;
+        Tidegate DescribeNode => unary node::describe, Read;
+        Tidegate RegisterNode => unary cluster::register_node, Write;
+        Tidegate ChangeVoters => unary cluster::change_voters, Write;
+        Tidegate RemoveNode => unary cluster::remove_node, Write;
+        Tidegate SetIssuing => unary cluster::set_issuing, Write;
+        Tidegate CreateBackup => streaming backup::create, Write, OmitResponse;
+        Tidegate SetClock => unary development::set_clock, Write;
+        Tidegate SetLink => unary development::set_link, Write;
+        Tidegate ListLinks => unary development::list_links, Read;
+        Tidegate ClearLinks => unary development::clear_links, Write;
+        Tidegate SetPropagationModel => unary development::set_propagation_model, Write;
+        Tidegate FreezePropagation => unary development::freeze_propagation, Write;
+        Tidegate ThawPropagation => unary development::thaw_propagation, Write;
+        Tidegate HoldChange => unary development::hold_change, Write;
+        Tidegate ReleaseChange => unary development::release_change, Write;
+        Tidegate ListHeldChanges => unary development::list_held_changes, Read;
+    }
+}
