@@ -17,7 +17,7 @@ use bytes::Bytes;
 use tidegate_audit::{Pending, PendingRows};
 use tidegate_aws_protocol::AwsError;
 use tidegate_consensus::ENTRY_MAX;
-use tidegate_model::{Outcome, command::OutcomeResult};
+use tidegate_model::{Command, Envelope, Outcome, Reply, command::OutcomeResult};
 use tidegate_replica::GroupId;
 use tidegate_service::{Reason, ServiceError};
 use tidegate_store::{Batch, NodeStore, Rows, StoreError, Tree};
@@ -63,10 +63,9 @@ pub struct ChangeEvents {
 
 impl ChangeEvents {
     /// Adds the event in an entry's `audit` field, if it has one, with the entry's outcome.
-    pub fn add(&mut self, group: GroupId, index: u64, audit: &[u8], outcome: &Outcome) {
-        let Some(mut pending) = Pending::from_entry(audit, ENTRY_MAX) else { return };
-        if let Some(OutcomeResult::Rejection(rejection)) = &outcome.result {
-            let error = ServiceError::from(rejection.clone());
+    pub fn add(&mut self, group: GroupId, index: u64, entry: &Envelope, outcome: &Outcome) {
+        let Some(mut pending) = Pending::from_entry(&entry.audit, ENTRY_MAX) else { return };
+        if let Some(error) = failure(entry, outcome) {
             // The account is migrating. The request is retried, and recorded, at its new group.
             if error.reason == Reason::NotReady {
                 return;
@@ -87,23 +86,48 @@ impl ChangeEvents {
     }
 }
 
+/// Returns the error to record for an entry that did not have the requested effect.
+fn failure(entry: &Envelope, outcome: &Outcome) -> Option<ServiceError> {
+    match outcome.result.as_ref()? {
+        OutcomeResult::Rejection(rejection) => Some(rejection.clone().into()),
+        // A failed sign-in attempt is applied rather than rejected: it counts towards a lockout.
+        OutcomeResult::Reply(reply) => {
+            let is_sign_in = matches!(entry.command, Some(Command::SignIn(_)));
+            (is_sign_in && reply.reply == Some(Reply::Done(false)))
+                .then(|| ServiceError::new(Reason::AccessDenied, "The sign-in was refused."))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use tidegate_audit::Event;
-    use tidegate_model::{Rejection, RejectionKind};
+    use tidegate_model::{Rejection, RejectionKind, command::ReplyBox};
 
     use super::*;
 
     #[test]
     fn no_row_for_entries_without_an_event_or_for_a_migrating_account() {
         let (mut changes, mut batch) = (ChangeEvents::default(), Batch::default());
-        changes.add(GroupId(1), 1, &[], &Outcome::default());
+        changes.add(GroupId(1), 1, &Envelope::default(), &Outcome::default());
         let event = Event { id: vec![7; 16].into(), name: "a".to_owned(), ..Event::default() };
         let audit = Pending::to_entry(&event, 2, ENTRY_MAX).unwrap();
         let rejection = Rejection::new(RejectionKind::AccountElsewhere, "migrating");
         let migrating = Outcome { result: Some(OutcomeResult::Rejection(rejection)) };
-        changes.add(GroupId(1), 2, &audit, &migrating);
+        changes.add(GroupId(1), 2, &Envelope { audit, ..Envelope::default() }, &migrating);
         changes.write(&mut batch, 1);
         assert!(batch.is_empty());
+    }
+
+    #[test]
+    fn a_failed_sign_in_attempt_is_not_a_success() {
+        let fails = |command, is_done| {
+            let reply = ReplyBox { reply: Some(Reply::Done(is_done)), revision: 1 };
+            let outcome = Outcome { result: Some(OutcomeResult::Reply(reply)) };
+            failure(&Envelope { command, ..Envelope::default() }, &outcome).is_some()
+        };
+        let sign_in = || Some(Command::SignIn(Box::default()));
+        assert!(fails(sign_in(), false));
+        assert!(!fails(sign_in(), true) && !fails(None, false));
     }
 }

@@ -355,7 +355,7 @@ impl Machine for GroupMachine {
                 continue;
             };
             let applied = self.applied(&mut inner.state, *at, &envelope, &records)?;
-            events.add(self.group, at.index, &envelope.audit, &applied.outcome);
+            events.add(self.group, at.index, &envelope, &applied.outcome);
             responses.push(applied.outcome.encode_to_vec().into());
             let trace = (!envelope.trace.is_empty()).then_some(envelope.trace);
             add_to(&mut frames, origin, at.index, &applied.records, trace);

@@ -1,181 +1,105 @@
-//! The door at which people sign in.
+//! Console sign-in, self-service credential pages, `aws login` and root user recovery.
 //!
-//! Any node draws the pages. A step that checks a secret is carried whole to a voter of the account,
-//! and the account's log gives the verdict. See `docs/sign-in.md`.
+//! Any node renders the forms. A step that checks a secret is forwarded to a voter of the account,
+//! and takes effect only if the account's Raft group accepts it. Each step describes its audit
+//! event before it submits anything, so that the two commit together. See `docs/sign-in.md`.
 
-mod browser;
+mod audit;
+mod candidate;
 mod factors;
 mod federation;
-mod hashing;
+mod login;
 mod oauth;
 mod passkeys;
-pub(crate) mod passwords;
-pub(crate) mod providers;
 mod recovery;
 mod reply;
 mod request;
-mod tries;
+mod routes;
+mod session;
+mod step;
 
-use std::{net::IpAddr, time::Duration};
+use std::sync::Arc;
 
 use bytes::Bytes;
-use http::{HeaderValue, request::Parts};
-use tidegate_proto::peer::v1::Door;
-use tidegate_service::{Reason, ServiceError};
+use http::{HeaderValue, header::SET_COOKIE, request::Parts};
+use tidegate_api::request::Source;
+use tidegate_authn::Secret;
+use tidegate_net::connection::PeerIdentity;
+use tidegate_service::{Caller, ServiceError};
 
-pub(crate) use self::{browser::device_name, hashing::Queue, passkeys::check_console_name};
+pub use self::passkeys::check_console_name;
 use self::{
-    reply::{Outcome, Reply, Stop},
+    reply::{Reply, Stop},
     request::Request,
 };
-use crate::console::{Person, Visit};
-use tidegate_api::{
-    context::{self, Consistency},
-    forward,
-};
-use tidegate_audit_log::log;
-use tidegate_cluster::{cluster::Cluster, peer_authz::hears};
+use crate::state::Frontend;
 
-/// The header in which a voter names the change that it has made.
-const TOKEN: &str = "x-tidegate-token";
-/// A node without news of a group for this long does not try its voters.
-const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
+/// The first segments of the paths that this module serves.
+const PATH_ROOTS: [&str; 5] = ["signin", "signout", "me", "saml", "v1"];
 
-async fn route(r: &Request<'_>) -> Outcome {
-    r.cluster.check_ready()?;
-    r.check_host()?;
-    match (r.parts.method.as_str(), r.parts.uri.path()) {
-        ("GET", "/signin") => tries::first_page(r, ""),
-        ("POST", "/signin") => tries::password(r).await,
-        ("POST", "/signin/code") => tries::code(r).await,
-        ("POST", "/signin/passkey") => tries::passkey(r).await,
-        ("POST", "/signin/password") => tries::new_password(r).await,
-        ("GET", "/signin/sso") => federation::start(r),
-        ("POST", path) if path.starts_with("/saml/") || path.starts_with("/signin/saml/") => {
-            federation::saml(r).await
-        }
-        ("GET" | "POST", path) if path.starts_with("/signin/oidc/") => federation::oidc(r).await,
-        ("GET" | "POST", "/signin/recover") => recovery::complete(r).await,
-        ("POST", "/signout") => browser::sign_out(r).await,
-        ("GET" | "POST", "/me/passkey") => factors::passkey(r).await,
-        ("GET" | "POST", "/me/app") => factors::app(r).await,
-        ("GET" | "POST", "/me/recovery-codes") => factors::recovery_codes(r).await,
-        ("GET" | "POST", "/me/remove") => factors::remove(r).await,
-        ("GET" | "POST", "/me/password") => factors::password(r).await,
-        ("GET" | "POST", "/v1/authorize") => oauth::authorize(r).await,
-        ("POST", "/v1/token") => oauth::token(r).await,
-        ("POST", "/v1/root-recovery") => recovery::order(r).await,
-        _ => Ok(reply::redirect("/signin")),
-    }
+/// A browser's request with its buffered body.
+pub(crate) struct Visit {
+    pub(crate) parts: Parts,
+    pub(crate) body: Bytes,
+    pub(crate) peer: PeerIdentity,
 }
 
-async fn answer(request: &Request<'_>) -> Reply {
-    let outcome = Box::pin(route(request)).await;
-    request.finish(outcome.unwrap_or_else(|stop| stop.reply(request)))
+/// A signed-in user, with temporary credentials that the browser never receives.
+pub(crate) struct Person {
+    pub(crate) caller: Caller,
+    pub(crate) access_key_id: String,
+    pub(crate) secret: Secret,
+    pub(crate) token: String,
 }
 
-/// Answers a visit to one of this door's paths.
-pub(crate) async fn serve(cluster: &Cluster, visit: &Visit) -> Option<Reply> {
-    if !matches!(
-        visit.parts.uri.path().split('/').nth(1)?,
-        "signin" | "signout" | "me" | "saml" | "v1"
-    ) {
+/// Serves a request for a sign-in path. Returns `None` for any other path.
+pub(crate) async fn serve(frontend: &Arc<Frontend>, visit: &Visit) -> Option<Reply> {
+    if !PATH_ROOTS.contains(&visit.parts.uri.path().split('/').nth(1)?) {
         return None;
     }
-    let mut parts = visit.parts.clone();
-    log::call::arrive(cluster, &mut parts, Some(&visit.peer));
-    let request =
-        Request::new(cluster, &parts, &visit.body, visit.peer.address, cluster.region.as_str());
-    let (reply, to) = forward::noting(answer(&request)).await;
-    let Some(to) = to else { return Some(reply) };
-    let carried = Box::pin(carry(&request, to)).await;
-    Some(carried.unwrap_or_else(|error| request.finish(Stop::from(error).reply(&request))))
+    let source = Source::direct(Some(&visit.peer));
+    Some(routes::handle(frontend, visit.parts.clone(), visit.body.clone(), source).await)
 }
 
-/// Has a voter answer, and waits until this node has the voter's change.
-async fn carry(r: &Request<'_>, to: forward::Destination) -> Result<Reply, ServiceError> {
-    let cluster = r.cluster;
-    // In a large cluster the news of a group may come by relays alone.
-    let age = cluster.gossip.staleness(cluster.platform.monotonic(), &[to.group]);
-    if age.is_none_or(|age| age > CUT_OFF_AFTER)
-        && !cluster.candidates(to.group).into_iter().any(|voter| hears(cluster, voter))
-    {
-        return Err(tidegate_cluster::cluster::no_quorum(to.group));
-    }
-    let call = forward::kept(Door::SignIn, r.parts, r.body.clone(), Some(r.address));
-    let reply = forward::carry(cluster, to, &call).await?.ok_or_else(forward::elsewhere)?;
-    let reply = forward::answered_full(reply)?;
-    if let Some(token) = reply.headers().get(TOKEN).and_then(|token| token.to_str().ok()) {
-        wait_for(cluster, token).await;
-    }
-    Ok(reply)
-}
-
-/// Waits for a change as long as a call may. The change is made, so a late node is no reason to refuse.
-async fn wait_for(cluster: &Cluster, token: &str) {
-    if let Ok(fresh) = Consistency::at_least(cluster, core::iter::once(token)) {
-        let _late = context::view(cluster, &fresh, &[]).await.is_err();
-    }
-}
-
-/// Answers a visit that a node of `region` has brought.
+/// Serves a request that another node has forwarded.
 ///
 /// # Errors
-/// This voter can't serve it, and another one may.
-pub(crate) async fn carried(
-    cluster: &Cluster,
-    parts: &Parts,
-    body: &Bytes,
-    address: IpAddr,
-    region: &str,
+/// This voter cannot serve it, but another one may.
+pub(crate) async fn handle_forwarded(
+    frontend: &Arc<Frontend>,
+    parts: Parts,
+    body: Bytes,
+    source: Source,
 ) -> Result<Reply, ServiceError> {
-    let request = Request::new(cluster, parts, body, address, region);
-    cluster.check_ready().and_then(|()| request.check_host())?;
-    Ok(answer(&request).await)
+    let cluster = &frontend.api.cluster;
+    cluster.check_ready()?;
+    request::check_host(&cluster.config, &parts)?;
+    Ok(routes::handle(frontend, parts, body, source).await)
 }
 
-/// The person behind a visit, with her renewed cookie if she has acted herself.
+/// Authenticates a request for a console page by its session cookie. If the request results from
+/// the user's own action (`is_active`), also returns the renewed cookie.
 ///
 /// # Errors
-/// The way to the sign-in page, or a page that says why this node can't tell.
+/// A redirect to the sign-in page, or an error page.
 pub(crate) async fn person(
-    cluster: &Cluster,
+    frontend: &Frontend,
     visit: &Visit,
     is_active: bool,
 ) -> Result<(Person, Option<HeaderValue>), Reply> {
-    let no_body = Bytes::new();
-    let r =
-        Request::new(cluster, &visit.parts, &no_body, visit.peer.address, cluster.region.as_str());
-    let signed = browser::signed_in(&r).await.map_err(|stop| match stop {
-        // The sign-in must not lead to a page that a script has asked for.
+    let region = frontend.api.cluster.region.as_str();
+    let r = Request::new(frontend, &visit.parts, &[], visit.peer.address, region);
+    let signed_in = session::authenticate(&r).await.map_err(|stop| match stop {
+        // Signing in must not lead to a page that a script requested.
         Stop::SignIn(_) if !is_active => reply::redirect("/signin"),
-        stop => stop.reply(&r),
+        stop => stop.into_reply(&r),
     })?;
     let person = Person {
-        caller: signed.caller,
-        access_key_id: signed.credentials.access_key_id,
-        secret: signed.credentials.secret,
-        token: signed.token,
+        caller: signed_in.caller,
+        access_key_id: signed_in.credentials.access_key_id,
+        secret: signed_in.credentials.secret,
+        token: signed_in.token,
     };
-    let cookie = r.finish(Reply::default()).headers_mut().remove(http::header::SET_COOKIE);
+    let cookie = r.take_cookies().remove(SET_COOKIE);
     Ok((person, cookie.filter(|_| is_active)))
-}
-
-fn invalid(message: impl Into<String>) -> ServiceError {
-    ServiceError::new(Reason::ValidationError, message)
-}
-
-fn denied(message: impl Into<String>) -> ServiceError {
-    ServiceError::new(Reason::AccessDenied, message)
-}
-
-fn busy() -> ServiceError {
-    ServiceError::new(
-        Reason::Overloaded,
-        "Too many people try to sign in now. Try again in a moment.",
-    )
-}
-
-fn internal(error: impl core::fmt::Display) -> ServiceError {
-    ServiceError::new(Reason::Internal, format!("{error}"))
 }

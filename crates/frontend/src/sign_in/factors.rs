@@ -1,7 +1,9 @@
-//! The pages on which a person changes her own password and second factors.
+//! The pages on which users change their own password and MFA devices.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use tidegate_api::{passwords, registry::browser};
 use tidegate_authn::{Secret, Seed, qr_code_png};
+use tidegate_aws_protocol::percent_encoded;
 use tidegate_console::sign_in::{AddApp, AddPasskey, Confirm, Notice, OwnPassword};
 use tidegate_model::{
     AccountState, Command, ResourceKind,
@@ -11,39 +13,45 @@ use tidegate_model::{
 use tidegate_service::{Caller, Reason, ServiceError};
 
 use super::{
-    browser, denied, internal, invalid, passkeys,
-    reply::{Outcome, Stop, page, page_allowing, redirect, with_query},
-    request::{Request, hash},
+    audit, passkeys,
+    reply::{
+        Outcome, Reply, SignInReason, Stop, denied, fail_with, internal, invalid, page,
+        page_allowing, redirect, with_query,
+    },
+    request::hash,
+    session::{self, SignedIn},
+    step::Step,
 };
-use tidegate_api::context;
-use tidegate_api::passwords;
-use tidegate_audit_log::log;
+
+/// A form is shown only while this many milliseconds are left to submit it.
+const FORM_MILLIS: u64 = 60_000;
 
 /// A recovery code has 128 random bits, so a fast hash protects it (OWASP ASVS 6.5.2).
 pub(super) fn recovery_hash(entity: &str, code: &str) -> Vec<u8> {
     hash(&[entity, &code.replace('-', "").to_ascii_lowercase()])
 }
 
-/// A user who has just signed in. An empty name is the root user's.
+/// A user who has signed in recently.
 struct Me {
     caller: Caller,
+    /// The user's name; empty for the root user.
     user: String,
 }
 
 impl Me {
-    async fn of(r: &Request<'_>) -> Result<Self, Stop> {
-        let browser::SignedIn { mut caller, session, .. } = browser::signed_in(r).await?;
+    async fn of(r: &Step<'_>) -> Result<Self, Stop> {
+        let SignedIn { mut caller, session, .. } = session::identify(r).await?;
         if r.is_post() {
-            r.home(caller.account.as_u64()).await?;
-            caller = context::still(r.cluster, &r.cluster.views.load(), &caller)?;
+            r.read_at_voter(caller.account.as_u64()).await?;
+            caller.renew(&r.cluster.views.load(), r.cx.now())?;
         }
         let user = caller.state.name_of(&session.entity).map(str::to_owned);
         let user = user.ok_or_else(|| {
             denied("Your identity provider keeps your password and your second factors.")
         })?;
-        // A form is shown only while a minute is left to fill it in.
-        if !session.is_fresh(r.now() + if r.is_post() { 0 } else { 60_000 }) {
-            return Err(Stop::SignIn("fresh"));
+        audit::parameters(r, &[("userName", &user)]);
+        if !session.is_fresh(r.now() + if r.is_post() { 0 } else { FORM_MILLIS }) {
+            return Err(Stop::SignIn(SignInReason::NotRecent));
         }
         Ok(Self { caller, user })
     }
@@ -56,70 +64,59 @@ impl Me {
         Command::ChangeSignIn(ChangeSignIn { user: self.user.clone(), change: Some(change) })
     }
 
-    /// Authorizes `blank`. On a POST it then makes the whole command, applies it and records it.
-    /// Gives `None` when that is done, else the problem to show above the form: empty at first.
+    /// Authorizes `blank`, a command without its secrets. For a GET, returns the form. For a POST,
+    /// commits the `complete` command and returns `None`, or fails with the form if the input is
+    /// invalid. The argument of `form` is the problem to show.
     async fn change(
         &self,
-        r: &Request<'_>,
-        event: &str,
+        r: &Step<'_>,
         blank: Command,
-        whole: impl Future<Output = Result<Command, ServiceError>>,
-    ) -> Result<Option<String>, ServiceError> {
+        complete: impl Future<Output = Result<Command, ServiceError>>,
+        form: impl FnOnce(&str) -> Outcome,
+    ) -> Result<Option<Reply>, Stop> {
         if !r.is_post() {
-            return context::may(r.cluster, &self.caller, &blank).map(|_| Some(String::new()));
+            r.cx.authorize_command_as(&self.caller, &blank)?;
+            return form("").map(Some);
         }
-        let mut caller = self.caller.clone();
-        let applied = async {
-            log::call::identify(r.cluster, &mut caller)?;
-            log::sign_in::parameters(&[("userName", &self.user)]);
-            context::may(r.cluster, &caller, &blank)?;
-            let done =
-                context::mutate(r.cluster, &caller, String::new(), false, whole.await?).await?;
-            r.settle(caller.account, done.place.unwrap_or_default()).await
+        let committed = async {
+            r.cx.authorize_command_as(&self.caller, &blank)?;
+            r.cx.commit_as(&self.caller, complete.await?).await
         };
-        match r.recorded(event, applied).await {
-            Err(error)
-                if matches!(
-                    error.reason,
-                    Reason::ValidationError | Reason::PasswordPolicyViolation
-                ) =>
-            {
-                Ok(Some(error.message))
-            }
-            done => done.map(|_| None),
+        let Err(error) = committed.await else { return Ok(None) };
+        if !matches!(error.reason, Reason::ValidationError | Reason::PasswordPolicyViolation) {
+            return Err(error.into());
         }
+        let form = form(&error.message);
+        fail_with(error, form).map(Some)
     }
 
-    fn note_serial(&self, serial: &str) {
-        log::sign_in::parameters(&[("userName", &self.user), ("serialNumber", serial)]);
+    fn note_serial(&self, r: &Step<'_>, serial: &str) {
+        audit::parameters(r, &[("userName", &self.user), ("serialNumber", serial)]);
     }
 }
 
-pub(super) async fn passkey(r: &Request<'_>) -> Outcome {
+pub(super) async fn passkey(r: &Step<'_>) -> Outcome {
     let me = Me::of(r).await?;
     let command = |passkey| me.command(SignInChange::AddPasskey(passkey));
-    let whole = async {
+    let complete = async {
         let passkey = passkeys::register(r, me.state(), &me.user)?;
-        me.note_serial(&me.state().passkey_arn(&me.user, &passkey));
+        me.note_serial(r, &me.state().passkey_arn(&me.user, &passkey));
         Ok(command(passkey))
     };
-    let Some(problem) =
-        me.change(r, "iam:EnableMFADevice", command(Passkey::default()), whole).await?
-    else {
-        return Ok(redirect("/"));
+    let form = |problem: &str| {
+        let ceremony = passkeys::creation_options(r, me.state(), &me.user)?;
+        page(&AddPasskey { problem, ceremony })
     };
-    page(&AddPasskey {
-        problem: &problem,
-        ceremony: passkeys::ask_for_new(r, me.state(), &me.user)?,
-    })
+    let form = me.change(r, command(Passkey::default()), complete, form).await?;
+    Ok(form.unwrap_or_else(|| redirect("/")))
 }
 
-pub(super) async fn app(r: &Request<'_>) -> Outcome {
+pub(super) async fn app(r: &Step<'_>) -> Outcome {
     let me = Me::of(r).await?;
     let (state, kind) = (me.state(), ResourceKind::MfaDevice);
     let owner = if me.user.is_empty() { "root" } else { &me.user };
-    // Policies in the wild allow the device that has the user's name.
-    // The others have one more character, so a policy can allow them and still bound their number.
+    // Common policies allow only the device that is named after the user. Further devices get a
+    // one-character suffix, so that a policy can allow them and still bound their number.
     let others = ('2'..='9').chain('a'..='z').map(|suffix| format!("{owner}-{suffix}"));
     let mut names = [owner.to_owned()].into_iter().chain(others);
     let name = names.find(|name| state.resource(kind, name).is_none()).ok_or_else(|| {
@@ -129,58 +126,55 @@ pub(super) async fn app(r: &Request<'_>) -> Outcome {
     let shown =
         r.open(&purpose, r.field("seed")).and_then(|text| Seed::from_base32(&Secret::new(text)));
     let seed = shown
-        .map_or_else(|| Seed::new(hash(&[&r.draw()]).into_iter().take(20).collect()), Ok)
+        .map_or_else(|| Seed::new(hash(&[&r.random_secret()]).into_iter().take(20).collect()), Ok)
         .map_err(internal)?;
     let command = |sealed_seed, step| {
         me.command(SignInChange::AddDevice(NewDevice { name: name.clone(), sealed_seed, step }))
     };
-    let whole = async {
+    let complete = async {
         let arn = kind.arn(state, "/", &name);
-        me.note_serial(&arn);
+        me.note_serial(r, &arn);
         let step = seed
             .step_of(&r.field("code").replace(' ', ""), MfaDevice::default().good_steps(r.now()));
         let step = step.ok_or_else(|| {
             invalid("That code did not match. Check the clock of your phone, and type the next one")
         })?;
-        Ok(command(r.cluster.seal_secret(&arn, seed.expose())?, step))
+        Ok(command(r.cx.seal_secret(&arn, seed.expose())?, step))
     };
-    let Some(problem) = me.change(r, "iam:EnableMFADevice", command(Vec::new(), 0), whole).await?
-    else {
-        return Ok(redirect("/"));
+    let form = |problem: &str| {
+        let secret = seed.base32();
+        let label = format!("otpauth://totp/{}@{}", percent_encoded(owner), state.id());
+        let url = with_query(&label, &[("secret", secret.expose()), ("issuer", "Tidegate")]);
+        let form = AddApp {
+            problem,
+            secret: secret.expose(),
+            sealed: &r.seal(&purpose, &secret.expose())?,
+            png: &STANDARD.encode(qr_code_png(&url).map_err(internal)?),
+        };
+        page_allowing(&form, "img-src", "data:")
     };
-    let secret = seed.base32();
-    let label =
-        format!("otpauth://totp/{}@{}", tidegate_aws_protocol::percent_encoded(owner), state.id());
-    let png =
-        qr_code_png(&with_query(&label, &[("secret", secret.expose()), ("issuer", "Tidegate")]))
-            .map_err(internal)?;
-    let form = AddApp {
-        problem: &problem,
-        secret: secret.expose(),
-        sealed: &r.seal(&purpose, &secret.expose())?,
-        png: &STANDARD.encode(png),
-    };
-    page_allowing(&form, "img-src", "data:")
+    let form = me.change(r, command(Vec::new(), 0), complete, form).await?;
+    Ok(form.unwrap_or_else(|| redirect("/")))
 }
 
-pub(super) async fn recovery_codes(r: &Request<'_>) -> Outcome {
+pub(super) async fn recovery_codes(r: &Step<'_>) -> Outcome {
     let me = Me::of(r).await?;
-    let code =
-        |_| context::draw(r.cluster).chunks(4).map(hex::encode).collect::<Vec<_>>().join("-");
+    let code = |_| r.cx.random_id().chunks(4).map(hex::encode).collect::<Vec<_>>().join("-");
     let codes: Vec<String> = (0..10).map(code).collect();
     let entity = me.state().entity_of(&me.user).unwrap_or_default();
     let hashes = codes.iter().map(|code| recovery_hash(entity, code)).collect();
     let command = me.command(SignInChange::SetRecoveryCodes(RecoveryCodes { hashes }));
-    match me
-        .change(r, "signin:RecoveryCodesUpdated", command.clone(), async { Ok(command) })
-        .await?
-    {
-        Some(problem) => page(&Confirm {
+    let form = |problem: &str| {
+        page(&Confirm {
             heading: "Make new recovery codes?",
-            text: "Each of the ten codes stands in once for your second factor. Your old codes stop working.",
+            text: "Each of the ten codes stands in once for your second factor. Your old codes \
+                stop working.",
             verb: "Make codes",
-            problem: &problem,
-        }),
+            problem,
+        })
+    };
+    match me.change(r, command.clone(), async { Ok(command) }, form).await? {
+        Some(form) => Ok(form),
         None => page(&Notice {
             heading: "Keep these codes safe",
             text: "You see them only now. Each works once, after your password.",
@@ -189,7 +183,7 @@ pub(super) async fn recovery_codes(r: &Request<'_>) -> Outcome {
     }
 }
 
-pub(super) async fn remove(r: &Request<'_>) -> Outcome {
+pub(super) async fn remove(r: &Step<'_>) -> Outcome {
     let me = Me::of(r).await?;
     let (state, serial) = (me.state(), r.field("serial"));
     let passkey =
@@ -207,31 +201,25 @@ pub(super) async fn remove(r: &Request<'_>) -> Outcome {
                 user: me.user.clone(),
             }),
         ),
-        _ => return Ok(redirect("/")),
+        _ => {
+            let error = ServiceError::new(Reason::NoSuchEntity, "The user has no such MFA device.");
+            return fail_with(error, Ok(redirect("/")));
+        }
     };
-    let whole = async {
-        me.note_serial(serial);
-        Ok(command.clone())
-    };
-    let Some(problem) = me.change(r, "iam:DeactivateMFADevice", command.clone(), whole).await?
-    else {
-        return Ok(redirect("/"));
-    };
+    me.note_serial(r, serial);
     let text = if state.factors(&me.user) == 1 {
         "It is your last second factor. Your password alone will then sign you in."
     } else {
         "It will not sign you in any more. Your other sessions end, and your recovery codes stop \
          working: make new ones."
     };
-    page(&Confirm {
-        heading: &format!("Remove “{label}”?"),
-        text,
-        verb: "Remove it",
-        problem: &problem,
-    })
+    let heading = &format!("Remove “{label}”?");
+    let form = |problem: &str| page(&Confirm { heading, text, verb: "Remove it", problem });
+    let form = me.change(r, command.clone(), async { Ok(command) }, form).await?;
+    Ok(form.unwrap_or_else(|| redirect("/")))
 }
 
-pub(super) async fn password(r: &Request<'_>) -> Outcome {
+pub(super) async fn password(r: &Step<'_>) -> Outcome {
     let me = Me::of(r).await?;
     let (state, user) = (me.state(), &me.user);
     let command = |hash| match state.password(user).filter(|_| !user.is_empty()) {
@@ -242,27 +230,23 @@ pub(super) async fn password(r: &Request<'_>) -> Outcome {
         }),
         None => me.command(SignInChange::SetRootPassword(hash)),
     };
-    let whole = async {
-        match passwords::is_present(r.cluster, state, user, r.field("old")).await? {
+    if user.is_empty() {
+        r.cx.audit().record_as(&browser::PASSWORD_UPDATED);
+    }
+    let complete = async {
+        match passwords::is_current(r.cx, state, user, r.field("old")).await? {
             None => Err(invalid("That were too many wrong passwords. Wait ten minutes")),
             Some(false) => Err(invalid("The present password did not match")),
             Some(true) if r.field("new") != r.field("again") => {
                 Err(invalid("The two new passwords differ"))
             }
-            Some(true) => passwords::hash(
-                r.cluster,
-                state,
-                user,
-                r.field("new"),
-                state.passwords_remembered(user),
-            )
-            .await
-            .map(command),
+            Some(true) => {
+                let remembered = state.passwords_remembered(user);
+                passwords::hash(r.cx, state, user, r.field("new"), remembered).await.map(command)
+            }
         }
     };
-    let event = if user.is_empty() { "signin:PasswordUpdated" } else { "iam:ChangePassword" };
-    match me.change(r, event, command(String::new()), whole).await? {
-        Some(problem) => page(&OwnPassword { problem: &problem }),
-        None => Ok(redirect("/signin?why=changed")),
-    }
+    let form = |problem: &str| page(&OwnPassword { problem });
+    let form = me.change(r, command(String::new()), complete, form).await?;
+    Ok(form.unwrap_or_else(|| redirect("/signin?why=changed")))
 }

@@ -1,41 +1,44 @@
-//! Signs people in with their own identity provider, by OIDC's code flow or by SAML.
+//! Signs users in through an identity provider, with OIDC's code flow or with SAML.
 //!
-//! A request's id follows from the browser's cookie, so an answer counts only in the browser that
-//! asked. The account's log takes each assertion once.
+//! A request id is derived from the browser's cookie, so a response is valid only in the browser
+//! that requested it. The account's Raft group accepts each assertion once.
 
-use std::sync::Arc;
+use std::{future::ready, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
 use serde_json::Value;
+use tidegate_api::ops::sign_in::providers::{find_in_iam, redirect_url};
 use tidegate_audit::{Identity, cut};
 use tidegate_authn::{IdentityToken, SamlExpected, SamlMetadata, pkce_challenge, verify_saml};
 use tidegate_aws_protocol::percent_encoded;
+use tidegate_cluster::Cluster;
 use tidegate_console::sign_in::{Providers, Roles};
 use tidegate_model::{
-    AccountState, EntityKind,
+    AccountState, EntityKind, ResourceKind,
     resource::Body,
     sign_in::{Federated, Provider, Session, SignInStep},
 };
+use tidegate_net::egress::{FetchError, Post};
 use tidegate_policy::UnixMillis;
 use tidegate_service::{AssumeFederated, AssumedRole, ServiceError, Vouched, assume_federated};
 
 use super::{
-    browser::Beginning,
-    busy, denied, invalid,
-    providers::{in_iam, redirect_url},
-    reply::{Outcome, page, redirect, with_query},
-    request::{Request, hash},
+    audit::{self, Failure},
+    reply::{Outcome, busy, denied, invalid, page, redirect, with_query},
+    request::hash,
+    session::NewSession,
+    step::Step,
 };
-use tidegate_api::jwks_cache::{FetchError, Post};
-use tidegate_audit_log::log;
-use tidegate_cluster::cluster::Cluster;
 
-/// A person has so many milliseconds at her provider.
+/// How long a user may spend at the identity provider, in milliseconds.
 const REQUEST_MILLIS: u64 = 10 * 60_000;
-/// Roles that are tried for one sign-in.
+/// Maximum number of roles that are evaluated for one sign-in.
 const OFFERED_MAX: usize = 200;
+const ALREADY_USED: &str = "This answer of your identity provider was used before. Sign in again.";
+const NO_ROLE: &str = "Your identity provider knows you, but no role of this account trusts you. \
+    Ask an administrator.";
 
-/// A provider of an account.
+/// The identity provider that a request refers to.
 struct Chosen {
     state: Arc<AccountState>,
     name: String,
@@ -45,24 +48,24 @@ struct Chosen {
     redirect_url: String,
 }
 
-/// A verified answer of a provider.
+/// A verified response of an identity provider.
 struct Assertion<'a> {
-    vouched: Vouched<'a>,
+    claims: Vouched<'a>,
     id: &'a str,
     session_name: &'a str,
-    /// The ARNs of the roles that it may be good for.
+    /// The ARNs of the roles that it may grant.
     roles: Vec<String>,
     is_unsolicited: bool,
-    /// The path and the fields with which the choice of a role brings the answer again.
-    again: (&'a str, &'a [(&'a str, &'a str)]),
+    /// The path and fields with which the role selection form resubmits the response.
+    resubmit: (&'a str, &'a [(&'a str, &'a str)]),
 }
 
-fn not_believed(why: impl core::fmt::Display) -> ServiceError {
+fn rejected(why: impl core::fmt::Display) -> ServiceError {
     denied(format!("The answer of your identity provider was refused: {why}."))
 }
 
 impl Chosen {
-    fn find(r: &Request<'_>, state: &Arc<AccountState>, name: &str) -> Option<Self> {
+    fn find(r: &Step<'_>, state: &Arc<AccountState>, name: &str) -> Option<Self> {
         let (resource, provider) =
             state.sign_in_providers().find(|(resource, _)| resource.name == name)?;
         let redirect_url = redirect_url(&r.origin(), state.id(), name, provider);
@@ -75,37 +78,40 @@ impl Chosen {
         })
     }
 
-    /// The provider that the path ends with, at the account's home.
-    async fn of_path(r: &Request<'_>) -> Result<Self, ServiceError> {
+    /// Returns the provider that the path ends with. Forwards to a voter of its account.
+    async fn of_path(r: &Step<'_>) -> Result<Self, ServiceError> {
         let unknown = || invalid("No identity provider answers to this address.");
         let mut parts = r.parts.uri.path().rsplit('/');
         let (name, account) = parts
             .next()
             .zip(parts.next().and_then(|text| text.parse().ok()))
             .ok_or_else(unknown)?;
-        r.home(account).await?.and_then(|state| Self::find(r, &state, name)).ok_or_else(unknown)
+        r.read_at_voter(account)
+            .await?
+            .and_then(|state| Self::find(r, &state, name))
+            .ok_or_else(unknown)
     }
 
-    /// SAML's request id, and OIDC's state and nonce.
-    fn request_id(&self, r: &Request<'_>, time: u64) -> String {
+    /// Returns SAML's request id, which is also OIDC's state and nonce.
+    fn request_id(&self, r: &Step<'_>, time: u64) -> String {
         format!(
             "_{time}_{}",
-            hex::encode(r.bound(&["request", &self.redirect_url, &time.to_string()]))
+            hex::encode(r.flow_hash(&["request", &self.redirect_url, &time.to_string()]))
         )
     }
 
-    fn check_request(&self, r: &Request<'_>, id: &str) -> Result<(), ServiceError> {
+    fn check_request(&self, r: &Step<'_>, id: &str) -> Result<(), ServiceError> {
         let time = id.split('_').nth(1).and_then(|time| time.parse().ok()).unwrap_or_default();
         if r.cluster.platform.real_wall().0.abs_diff(time) < REQUEST_MILLIS
             && hash(&[id]) == hash(&[&self.request_id(r, time)])
         {
             return Ok(());
         }
-        Err(not_believed("this browser has not asked for it in the last ten minutes"))
+        Err(rejected("this browser has not asked for it in the last ten minutes"))
     }
 
-    /// The provider's page with a new request.
-    fn ask(&self, r: &Request<'_>) -> String {
+    /// Returns the URL that starts a new request at the provider.
+    fn request_url(&self, r: &Step<'_>) -> String {
         let (Provider { sign_in_url, client_id, issuer, .. }, now) =
             (&self.provider, r.cluster.platform.real_wall());
         let (id, back) = (self.request_id(r, now.0), &self.redirect_url);
@@ -142,10 +148,10 @@ impl Chosen {
         )
     }
 
-    /// Asks the role's trust policy, as STS does.
+    /// Evaluates the role's trust policy, as STS does.
     fn assume(
         &self,
-        r: &Request<'_>,
+        r: &Step<'_>,
         assertion: &Assertion<'_>,
         role_arn: &str,
     ) -> Option<AssumedRole> {
@@ -155,11 +161,11 @@ impl Chosen {
             session_name: assertion.session_name,
             duration_seconds: role.value.session_seconds_max,
             policies: Vec::new(),
-            context: r.context(r.region),
+            context: r.condition_keys(r.region),
         };
         assume_federated(
             &cluster.views.load(),
-            &assertion.vouched,
+            &assertion.claims,
             &request,
             UnixMillis(r.now()),
             &mut |bytes| cluster.platform.entropy(bytes),
@@ -168,28 +174,27 @@ impl Chosen {
         .ok()
     }
 
-    /// Records a refusal of somebody whom the provider has named.
-    fn refuse(&self, r: &Request<'_>, subject: &str, why: &str) -> Outcome {
+    fn identity(&self, subject: &str) -> Identity {
         let kind = if self.provider.issuer.is_empty() { "SAMLUser" } else { "WebIdentityUser" };
-        let identity = Identity {
+        Identity {
             kind: kind.to_owned(),
             name: cut(subject),
             principal_id: cut(subject),
             provider: self.provider.arn.clone(),
             ..Identity::default()
-        };
-        let failure = log::sign_in::Failed {
-            account: Some(self.state.id().as_u64()),
-            identity: Some(identity),
-            page: format!("{}/", r.origin()),
-            ..Default::default()
-        };
-        log::sign_in::failed(r.cluster, r.record(), failure);
-        Err(denied(why).into())
+        }
     }
 
-    async fn enter(&self, r: &Request<'_>, assertion: Assertion<'_>) -> Outcome {
-        let (subject, (action, fields)) = (&assertion.vouched.identity.subject, assertion.again);
+    /// Fails the sign-in of a subject whom the provider has authenticated.
+    fn reject(&self, r: &Step<'_>, subject: &str, message: &str) -> Outcome {
+        let (account, identity) = (Some(self.state.id().as_u64()), Some(self.identity(subject)));
+        audit::failed(r, Failure { account, identity, ..Failure::default() });
+        Err(denied(message).into())
+    }
+
+    /// Creates a session from a verified assertion, or asks the user to choose a role.
+    async fn sign_in(&self, r: &Step<'_>, assertion: Assertion<'_>) -> Outcome {
+        let (subject, (action, fields)) = (&assertion.claims.identity.subject, assertion.resubmit);
         // Another site can post a response, but only the console's own page can post a choice.
         let choice = Some(r.field("role"))
             .filter(|role| !role.is_empty() && r.is_post() && r.parts.uri.path() == action);
@@ -202,9 +207,10 @@ impl Chosen {
             .filter_map(|role| Some((role.as_str(), self.assume(r, &assertion, role)?)))
             .unzip();
         let Some(AssumedRole { session: credentials, .. }) = assumed.pop() else {
-            return self.refuse(r, subject, "Your identity provider knows you, but no role of this account trusts you. Ask an administrator.");
+            return self.reject(r, subject, NO_ROLE);
         };
         if choice.is_none() && (roles.len() > 1 || assertion.is_unsolicited) {
+            audit::verified(r, self.state.id().as_u64(), self.identity(subject));
             return page(&Roles {
                 name: assertion.session_name,
                 provider: &self.name,
@@ -215,41 +221,29 @@ impl Chosen {
                 fields,
             });
         }
-        let who = Session {
+        let name = [subject, assertion.id]
+            .map(|part| format!("{:.32}", hex::encode(hash(&[&self.provider.arn, part]))))
+            .join("/");
+        // The Raft group checks this too, but a replay must not use the role's audit budget.
+        if self.state.resource(ResourceKind::UsedAssertion, &name).is_some() {
+            return self.reject(r, subject, ALREADY_USED);
+        }
+        let owner = Session {
             entity: credentials.role_id.clone(),
             subject: subject.clone(),
             provider: self.name.clone(),
             ..Session::default()
         };
-        let beginning = Beginning::new(r, credentials, who)?;
-        let name = [subject, assertion.id]
-            .map(|part| format!("{:.32}", hex::encode(hash(&[&self.provider.arn, part]))))
-            .join("/");
-        match r
-            .commit(
-                self.state.id(),
-                SignInStep::Federated(Federated {
-                    assertion: name,
-                    session: beginning.session.clone(),
-                }),
-            )
-            .await?
-        {
-            Some(token) => beginning.welcome(r, token).await,
-            None => self.refuse(
-                r,
-                subject,
-                "This answer of your identity provider was used before. Sign in again.",
-            ),
+        let new = NewSession::prepare(r, credentials, owner)?;
+        let federated = Federated { assertion: name, session: new.session.clone() };
+        match r.commit(self.state.id(), SignInStep::Federated(federated)).await? {
+            Some(token) => new.respond(r, token).await,
+            None => self.reject(r, subject, ALREADY_USED),
         }
     }
 
-    /// Trades the code of the request for an ID token.
-    async fn redeem(
-        &self,
-        r: &Request<'_>,
-        thumbprints: &[String],
-    ) -> Result<String, ServiceError> {
+    /// Exchanges the authorization code for an ID token.
+    async fn redeem(&self, r: &Step<'_>, thumbprints: &[String]) -> Result<String, ServiceError> {
         if r.field("code").is_empty() {
             return Err(denied("Your identity provider has not signed you in."));
         }
@@ -266,7 +260,7 @@ impl Chosen {
             form.push(("client_id", client_id));
             None
         } else {
-            let secret = cluster.open_secret(self.state.id(), &self.id, sealed_secret)?;
+            let secret = r.cx.open_secret(self.state.id(), &self.id, sealed_secret)?;
             Some(format!(
                 "Basic {}",
                 STANDARD.encode(
@@ -274,10 +268,12 @@ impl Chosen {
                 )
             ))
         };
-        let _place = cluster.heavy.sign_ins.redeeming(r.address).ok_or_else(busy)?;
+        let _permit = r.frontend.sign_in_queue.code_exchange(r.address).ok_or_else(busy)?;
         let post = Post { form: with_query("", &form).split_off(1), authorization };
-        let answer = cluster
-            .issuers
+        let response = r
+            .frontend
+            .api
+            .jwks
             .ask(
                 self.state.id().as_u64(),
                 token_url,
@@ -286,59 +282,56 @@ impl Chosen {
                 Cluster::development(&cluster.views.load()),
             )
             .await;
-        if answer == Err(FetchError::Soon) {
+        if response == Err(FetchError::Soon) {
             return Err(busy());
         }
-        let answer = answer.map_err(|why| {
-            not_believed(format!("its code is used, or the client secret is wrong ({why})"))
+        let response = response.map_err(|why| {
+            rejected(format!("its code is used, or the client secret is wrong ({why})"))
         })?;
-        let answer: Value = serde_json::from_slice(&answer).unwrap_or_default();
-        answer
+        let response: Value = serde_json::from_slice(&response).unwrap_or_default();
+        response
             .get("id_token")
             .and_then(Value::as_str)
             .map(str::to_owned)
-            .ok_or_else(|| not_believed("it has no ID token"))
+            .ok_or_else(|| rejected("it has no ID token"))
     }
 }
 
-/// PKCE's verifier for a request. It never passes the browser.
-fn verifier(r: &Request<'_>, request_id: &str) -> String {
-    hex::encode(r.bound(&["verifier", request_id]))
+/// Returns the PKCE verifier of a request. It is never sent to the browser.
+fn verifier(r: &Step<'_>, request_id: &str) -> String {
+    hex::encode(r.flow_hash(&["verifier", request_id]))
 }
 
 /// Lists an account's providers, or sends the browser to one.
-pub(super) fn start(r: &Request<'_>) -> Outcome {
+pub(super) fn start(r: &Step<'_>) -> impl Future<Output = Outcome> {
     let account = r.field("account");
-    let state = r.account_named(account).and_then(|number| r.state(number));
-    let can_be_asked = |name: &&str| r.field("provider").is_empty() || r.field("provider") == *name;
+    let state = r.resolve_account(account).and_then(|number| r.account(number));
+    let is_requested = |name: &&str| r.field("provider").is_empty() || r.field("provider") == *name;
     let all = state
         .iter()
         .flat_map(|state| state.sign_in_providers())
         .filter(|(_, provider)| !provider.sign_in_url.is_empty());
-    let names: Vec<&str> = all.map(|(resource, _)| &*resource.name).filter(can_be_asked).collect();
-    // Any tenant can name any URL. A link from elsewhere must not turn the console into its redirector.
+    let names: Vec<&str> = all.map(|(resource, _)| &*resource.name).filter(is_requested).collect();
+    // Any tenant can configure any URL, so an external link must not cause an open redirect.
     r.begin_flow();
-    let click = hex::encode(r.bound(&["click"]));
+    let click = hex::encode(r.flow_hash(&["click"]));
     let is_own_click = r.field("click") == click && !names.is_empty();
-    match state
-        .as_ref()
-        .and_then(|state| Chosen::find(r, state, r.field("provider")))
-        .filter(|_| is_own_click)
-    {
-        Some(chosen) => Ok(redirect(&chosen.ask(r))),
+    let chosen = state.as_ref().and_then(|state| Chosen::find(r, state, r.field("provider")));
+    ready(match chosen.filter(|_| is_own_click) {
+        Some(chosen) => Ok(redirect(&chosen.request_url(r))),
         None => page(&Providers { account, click: &click, names: &names }),
-    }
+    })
 }
 
-pub(super) async fn saml(r: &Request<'_>) -> Outcome {
+pub(super) async fn saml(r: &Step<'_>) -> Outcome {
     let chosen = Chosen::of_path(r).await?;
     let (state, arn, now) = (&chosen.state, &chosen.provider.arn, UnixMillis(r.now()));
-    let found = in_iam(state, arn)?.clone();
+    let found = find_in_iam(state, arn)?.clone();
     let Some(Body::SamlProvider(provider)) = found.body else {
-        return Err(not_believed("it speaks OIDC").into());
+        return Err(rejected("it speaks OIDC").into());
     };
     if now.0 >= provider.valid_until {
-        return Err(not_believed("its metadata has expired").into());
+        return Err(rejected("its metadata has expired").into());
     }
     let (text, account) = (r.field("SAMLResponse").to_owned(), state.id());
     let recipients = [chosen.redirect_url.clone(), "urn:amazon:webservices".to_owned()];
@@ -350,25 +343,19 @@ pub(super) async fn saml(r: &Request<'_>) -> Outcome {
         };
         verify_saml(&text, &SamlMetadata::parse(&provider.metadata)?, &expected, now)
     };
-    let response = r
-        .cluster
-        .heavy
-        .strangers
-        .read(r.address, verify)
-        .await
-        .ok_or_else(busy)?
-        .map_err(not_believed)?;
+    let response =
+        r.cx.limits().parsers.read(r.address, verify).await.ok_or_else(busy)?.map_err(rejected)?;
     match &response.in_response_to {
         Some(id) => chosen.check_request(r, id)?,
         None if chosen.provider.allows_unsolicited => {}
-        None => return Err(not_believed("nobody asked for it. Begin at the sign-in page").into()),
+        None => return Err(rejected("nobody asked for it. Begin at the sign-in page").into()),
     }
     let roles = response
         .roles
         .iter()
         .filter_map(|(a, b)| if a == arn { Some(b) } else { (b == arn).then_some(a) });
     let assertion = Assertion {
-        vouched: Vouched {
+        claims: Vouched {
             action: "sts:AssumeRoleWithSAML",
             provider: arn,
             identity: &response.identity,
@@ -380,44 +367,44 @@ pub(super) async fn saml(r: &Request<'_>) -> Outcome {
         session_name: &response.session_name,
         roles: roles.cloned().collect(),
         is_unsolicited: response.in_response_to.is_none(),
-        again: (
+        resubmit: (
             &format!("/signin/saml/{account}/{}", chosen.name),
             &[("SAMLResponse", r.field("SAMLResponse"))],
         ),
     };
-    chosen.enter(r, assertion).await
+    chosen.sign_in(r, assertion).await
 }
 
-pub(super) async fn oidc(r: &Request<'_>) -> Outcome {
+pub(super) async fn oidc(r: &Step<'_>) -> Outcome {
     let chosen = Chosen::of_path(r).await?;
     let (state, Provider { arn, issuer, client_id, .. }, id) =
         (&chosen.state, &chosen.provider, r.field("state"));
     chosen.check_request(r, id)?;
-    let found = in_iam(state, arn)?;
+    let found = find_in_iam(state, arn)?;
     let provider = match &found.body {
         Some(Body::OidcProvider(provider)) if provider.client_ids.contains(client_id) => provider,
-        _ => return Err(not_believed("the account no longer has this client id").into()),
+        _ => return Err(rejected("the account no longer has this client id").into()),
     };
     let text = match r.open("id token v1", r.field("token")) {
         Some(text) => text,
         None => chosen.redeem(r, &provider.thumbprints).await?,
     };
-    let token = IdentityToken::parse(&text).map_err(not_believed)?;
+    let token = IdentityToken::parse(&text).map_err(rejected)?;
     if token.issuer() != issuer || token.nonce() != Some(id) {
-        return Err(not_believed("it answers another request").into());
+        return Err(rejected("it answers another request").into());
     }
     let checked = token
         .check(&found.name, core::slice::from_ref(client_id), UnixMillis(r.now()))
-        .map_err(not_believed)?;
-    let keys = r.cluster.issuers.keys(
+        .map_err(rejected)?;
+    let keys = r.frontend.api.jwks.keys(
         state.id().as_u64(),
         issuer,
         provider.thumbprints.clone(),
         Cluster::development(&r.cluster.views.load()),
         checked.jws(),
     );
-    let keys = keys.await.map_err(not_believed)?;
-    let identity = checked.verify(&keys).map_err(not_believed)?;
+    let keys = keys.await.map_err(rejected)?;
+    let identity = checked.verify(&keys).map_err(rejected)?;
     let plain = identity
         .subject
         .replace(|c: char| !c.is_ascii_alphanumeric() && !"_+=,.@".contains(c), "-");
@@ -425,7 +412,7 @@ pub(super) async fn oidc(r: &Request<'_>) -> Outcome {
     let roles =
         state.roles().map(|role| &role.value).filter(|role| role.trust_policy.contains(host));
     let assertion = Assertion {
-        vouched: Vouched {
+        claims: Vouched {
             action: "sts:AssumeRoleWithWebIdentity",
             provider: arn,
             identity: &identity,
@@ -437,7 +424,7 @@ pub(super) async fn oidc(r: &Request<'_>) -> Outcome {
         session_name: &format!("{plain:_<2.64}"),
         roles: roles.map(|role| state.arn(EntityKind::Role, &role.path, &role.name)).collect(),
         is_unsolicited: false,
-        again: (r.parts.uri.path(), &[("state", id), ("token", &r.seal("id token v1", &text)?)]),
+        resubmit: (r.parts.uri.path(), &[("state", id), ("token", &r.seal("id token v1", &text)?)]),
     };
-    chosen.enter(r, assertion).await
+    chosen.sign_in(r, assertion).await
 }

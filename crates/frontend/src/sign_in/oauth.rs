@@ -6,6 +6,7 @@ use base64::{
 };
 use serde::Deserialize;
 use serde_json::{Value, json};
+use tidegate_api::ops::sign_in::device_name;
 use tidegate_audit::alarms::Rule;
 use tidegate_authn::{Secret, Session as Credentials, pkce_challenge, verify_dpop};
 use tidegate_console::sign_in::{Consent, Notice};
@@ -17,34 +18,37 @@ use tidegate_model::{
 use tidegate_service::{Caller, ServiceError, check, sign_in};
 
 use super::{
-    browser::{self, Handle, SignedIn, device_name},
-    denied, internal, invalid,
-    reply::{self, Outcome, page, page_allowing, redirect, with_query},
-    request::{Request, decrypt, hash},
+    audit,
+    reply::{
+        self, Outcome, denied, fail_with, internal, invalid, page, page_allowing, redirect,
+        with_query,
+    },
+    request::{decrypt, hash},
+    session::{self, Handle, SignedIn},
+    step::Step,
 };
-use tidegate_api::context;
-use tidegate_audit_log::log;
 
+const AUTHORIZE_ACTION: &str = "signin:AuthorizeOAuth2Access";
 const SAME_DEVICE: &str = "arn:aws:signin:::devtools/same-device";
 const CROSS_DEVICE: &str = "arn:aws:signin:::devtools/cross-device";
 /// The two grant types. A handle is sealed for its type.
 const CODE: &str = "authorization_code";
 const REFRESH: &str = "refresh_token";
-/// Credentials last so many milliseconds, as at AWS.
+/// The lifetime of credentials in milliseconds, as at AWS.
 const CREDENTIALS_MILLIS: u64 = 900_000;
-/// The last refresh token gets the same answer for so many milliseconds: botocore refreshes without a lock.
+/// The previous refresh token gets the same response for this many milliseconds, because botocore
+/// refreshes without a lock.
 const GRACE_MILLIS: u64 = 30_000;
 
-/// Asks the caller's policies as AWS does.
-fn may(
-    r: &Request<'_>,
+/// Authorizes `action` on the client's resource, as AWS does.
+fn check_access(
+    r: &Step<'_>,
     caller: &mut Caller,
     action: &str,
     client: &str,
 ) -> Result<(), ServiceError> {
-    caller.context = r.context(r.region);
-    log::call::identify(r.cluster, caller)?;
-    log::sign_in::parameters(&[("clientId", client)]);
+    caller.context = r.condition_keys(r.region);
+    audit::parameters(r, &[("clientId", client)]);
     let name = if client == SAME_DEVICE { "localhost" } else { "remote" };
     let resource = format!(
         "arn:{}:signin:{}:{}:oauth2/public-client/{name}",
@@ -60,20 +64,20 @@ fn may(
     })
 }
 
-/// Checks a request for authorization. Gives the port of a command line on the browser's own device.
-fn port(r: &Request<'_>) -> Result<Option<u16>, ServiceError> {
+/// Validates an authorization request. Returns the port of a CLI on the browser's own device.
+fn callback_port(r: &Step<'_>) -> Result<Option<u16>, ServiceError> {
     let uri = r.field("redirect_uri");
     let port =
         uri.strip_prefix("http://127.0.0.1:").and_then(|rest| rest.strip_suffix("/oauth/callback"));
     let port = port.filter(|port| !port.starts_with('+')).and_then(|port| port.parse().ok());
-    let leads_home = match r.field("client_id") {
+    let is_valid_redirect = match r.field("client_id") {
         SAME_DEVICE => port.is_some(),
         CROSS_DEVICE => uri == format!("{}/v1/sessions/confirmation", r.origin()),
         _ => false,
     };
     let has_challenge = r.field("code_challenge").len() == 43
         && matches!(r.field("code_challenge_method"), "SHA-256" | "S256");
-    if leads_home
+    if is_valid_redirect
         && has_challenge
         && r.field("response_type") == "code"
         && (1..=128).contains(&r.field("state").len())
@@ -83,12 +87,12 @@ fn port(r: &Request<'_>) -> Result<Option<u16>, ServiceError> {
     Err(invalid("This link was not made by `aws login` for this console. Nobody was let in."))
 }
 
-/// Begins the command line's session, and gives its code. It ends when the browser's would.
-async fn grant(r: &Request<'_>, signed: SignedIn) -> Result<String, ServiceError> {
-    let SignedIn { mut caller, session: browser, credentials, .. } = signed;
-    may(r, &mut caller, "signin:AuthorizeOAuth2Access", r.field("client_id"))?;
-    let id = ids::session_key_id(credentials.account, &context::draw(r.cluster));
-    log::call::note("sessionId", &id);
+/// Creates the CLI's session, which expires with the browser's, and returns its authorization code.
+async fn grant(r: &Step<'_>, signed_in: SignedIn) -> Result<String, ServiceError> {
+    let SignedIn { mut caller, session: browser, credentials, .. } = signed_in;
+    check_access(r, &mut caller, AUTHORIZE_ACTION, r.field("client_id"))?;
+    let id = ids::session_key_id(credentials.account, &r.cx.random_id());
+    r.cx.audit().note("sessionId", &id);
     let mut session = Session {
         id: id.clone(),
         sealed: Vec::new(),
@@ -117,44 +121,48 @@ async fn grant(r: &Request<'_>, signed: SignedIn) -> Result<String, ServiceError
     r.seal(CODE, &code)
 }
 
-pub(super) async fn authorize(r: &Request<'_>) -> Outcome {
-    let port = port(r)?;
-    let mut signed = browser::signed_in(r).await?;
-    // The click must be for the person whom the page named.
-    if !r.is_post() || r.field("session") != signed.session.id {
-        let refusal =
-            may(r, &mut signed.caller, "signin:AuthorizeOAuth2Access", r.field("client_id")).err();
-        let arn = &*signed.caller.resolved.principal.arn;
-        let consent = Consent {
-            name: arn.rsplit_once('/').map_or("the root user", |(_, name)| name),
-            arn,
-            device: &format!(
-                "{}, {}",
-                device_name(r.header("user-agent").unwrap_or_default()),
-                r.address
-            ),
-            port,
-            hours: signed.session.expires.saturating_sub(r.now()).div_ceil(3_600_000),
-            session: &signed.session.id,
-            other: &with_query(
-                "/signin",
-                &[("next", r.parts.uri.path_and_query().map_or("", |here| here.as_str()))],
-            ),
-            problem: refusal.as_ref().map_or("", |error| &error.message),
-        };
-        return port.map_or_else(
-            || page(&consent),
-            |port| page_allowing(&consent, "form-action", &format!("http://127.0.0.1:{port}")),
-        );
+fn consent_page(r: &Step<'_>, signed_in: &mut SignedIn, port: Option<u16>) -> Outcome {
+    let SignedIn { caller, session, .. } = signed_in;
+    let denial = check_access(r, caller, AUTHORIZE_ACTION, r.field("client_id")).err();
+    let arn = &*caller.resolved.principal.arn;
+    let device = device_name(r.header("user-agent").unwrap_or_default());
+    let here = r.parts.uri.path_and_query().map_or("", |here| here.as_str());
+    let consent = Consent {
+        name: arn.rsplit_once('/').map_or("the root user", |(_, name)| name),
+        arn,
+        device: &format!("{device}, {}", r.address),
+        port,
+        hours: session.expires.saturating_sub(r.now()).div_ceil(3_600_000),
+        session: &session.id,
+        other: &with_query("/signin", &[("next", here)]),
+        problem: denial.as_ref().map_or("", |error| &error.message),
+    };
+    match port {
+        Some(port) => page_allowing(&consent, "form-action", &format!("http://127.0.0.1:{port}")),
+        None => page(&consent),
+    }
+}
+
+pub(super) async fn authorize(r: &Step<'_>) -> Outcome {
+    let signed_in = session::identify(r).await;
+    let port = callback_port(r)?;
+    let mut signed_in = signed_in?;
+    if !r.is_post() {
+        return consent_page(r, &mut signed_in, port);
+    }
+    // The consent must be for the user whom the page named.
+    if r.field("session") != signed_in.session.id {
+        let error = invalid("The consent form belongs to another session.");
+        return fail_with(error, consent_page(r, &mut signed_in, port));
     }
     let (uri, state) = (r.field("redirect_uri"), ("state", r.field("state")));
     if r.field("answer") != "yes" {
-        return Ok(redirect(
-            &port.map_or("/".to_owned(), |_| with_query(uri, &[state, ("error", "access_denied")])),
-        ));
+        let url =
+            port.map_or("/".to_owned(), |_| with_query(uri, &[state, ("error", "access_denied")]));
+        return fail_with(denied("The user declined the request."), Ok(redirect(&url)));
     }
-    r.home(signed.credentials.account).await?;
-    let code = r.recorded("signin:AuthorizeOAuth2Access", grant(r, signed)).await?;
+    r.read_at_voter(signed_in.credentials.account).await?;
+    let code = grant(r, signed_in).await?;
     if port.is_some() {
         return Ok(redirect(&with_query(uri, &[state, ("code", &code)])));
     }
@@ -177,14 +185,14 @@ struct TokenRequest {
     refresh_token: String,
 }
 
-/// A refusal with one of the codes that the AWS CLI has a text for.
-fn over(code: &str) -> ServiceError {
+/// Returns an error with one of the codes that the AWS CLI has a message for.
+fn sign_in_ended(code: &str) -> ServiceError {
     denied("The sign-in has ended. Sign in again.").with("error", code)
 }
 
-/// A call of the token endpoint with a good proof.
+/// A token request with a valid `DPoP` proof.
 struct Exchange {
-    asked: TokenRequest,
+    request: TokenRequest,
     handle: Handle,
     /// The hash of the proof's key.
     key: Vec<u8>,
@@ -192,97 +200,119 @@ struct Exchange {
 
 impl Exchange {
     fn is_code(&self) -> bool {
-        self.asked.grant_type == CODE
+        self.request.grant_type == CODE
     }
 
-    fn refusal(&self, state: &AccountState) -> ServiceError {
+    fn rejection(&self, state: &AccountState) -> ServiceError {
         let password =
             state.name_of(holder(&self.handle.session).0).and_then(|user| state.password(user));
-        over(match password {
+        sign_in_ended(match password {
             _ if self.is_code() => "AUTHCODE_EXPIRED",
             Some(password) if password.changed >= self.handle.time => "USER_CREDENTIALS_CHANGED",
             _ => "TOKEN_EXPIRED",
         })
     }
 
-    /// Gives the answer, or `None` if another call has rotated the token meanwhile.
-    async fn run(&self, r: &Request<'_>) -> Result<Option<Value>, ServiceError> {
-        let (Self { asked, handle, key }, cluster, now) = (self, r.cluster, r.now());
-        let state = r.home(handle.account).await?.ok_or_else(|| over("TOKEN_EXPIRED"))?;
+    /// Returns the response, or `None` if another request has rotated the token in the meantime.
+    async fn run(&self, r: &Step<'_>) -> Result<Option<Value>, ServiceError> {
+        let (Self { request, handle, key }, cluster, now) = (self, r.cluster, r.now());
+        let state =
+            r.read_at_voter(handle.account).await?.ok_or_else(|| sign_in_ended("TOKEN_EXPIRED"))?;
         let session =
-            state.sign_in_session(&handle.session, now).ok_or_else(|| self.refusal(&state))?;
+            state.sign_in_session(&handle.session, now).ok_or_else(|| self.rejection(&state))?;
         let is_holder = |grant: &&Grant| {
-            grant.client == asked.client_id
+            grant.client == request.client_id
                 && if self.is_code() {
                     grant.challenge
-                        == hash(&[&pkce_challenge(&asked.code_verifier), &asked.redirect_uri])
+                        == hash(&[&pkce_challenge(&request.code_verifier), &request.redirect_uri])
                 } else {
                     grant.key == *key
                 }
         };
-        let grant = session.grant.as_ref().filter(is_holder).ok_or_else(|| self.refusal(&state))?;
+        let grant =
+            session.grant.as_ref().filter(is_holder).ok_or_else(|| self.rejection(&state))?;
         let template = sign_in::open(
             &cluster.views.load(),
             &cluster.cluster_key,
-            &cluster.signing_keys,
+            &r.frontend.api.signing_keys,
             &grant.template,
         )
-        .map_err(|_| self.refusal(&state))?;
-        // The time of issue stays that of the sign-in: a refresh must not get around a revocation by date.
+        .map_err(|_| self.rejection(&state))?;
+        // The issue time stays that of the sign-in, so a refresh cannot evade a revocation by date.
         let credentials = Credentials {
-            secret: Secret::new(format!("{:.40}", r.draw())),
+            secret: Secret::new(format!("{:.40}", r.random_secret())),
             expires: session.expires.min(now + CREDENTIALS_MILLIS),
             ..template
         };
-        let mut caller = browser::caller(r, &credentials).map_err(|_| self.refusal(&state))?;
-        let allowed = may(r, &mut caller, "signin:CreateOAuth2Token", &grant.client);
-        let shown = hash(&[&handle.secret]);
-        if shown == grant.previous && now <= grant.rotated + GRACE_MILLIS {
-            allowed?;
-            return Ok(decrypt(&handle.secret, &grant.answer).and_then(|text| text.parse().ok()));
+        let mut caller = session::caller(r, &credentials).map_err(|_| self.rejection(&state))?;
+        let presented = hash(&[&handle.secret]);
+        let is_retry = presented == grant.previous && now <= grant.rotated + GRACE_MILLIS;
+        let is_reused = !is_retry && presented != grant.current;
+        if is_reused {
+            r.cx.audit().exempt_from_limits();
         }
+        r.cx.audit().identify(&mut caller)?;
+        let allowed = check_access(r, &mut caller, "signin:CreateOAuth2Token", &grant.client);
         let arn = &*caller.resolved.principal.arn;
-        if shown != grant.current {
-            r.commit(state.id(), SignInStep::End(session.name())).await?;
-            let message = format!(
-                "{} showed a used {} of {arn}: two parties had it, so the session {} was ended",
-                r.address, asked.grant_type, session.id
-            );
-            log::report(cluster, Rule::TokenReused, handle.account, message);
-            return Err(self.refusal(&state));
+        if is_reused {
+            return Err(self.revoke(r, &state, session, arn).await?);
         }
         allowed?;
+        if is_retry {
+            return Ok(decrypt(&handle.secret, &grant.answer).and_then(|text| text.parse().ok()));
+        }
         let next = Handle::new(r, handle.account, session);
-        let answer = self.answer(r, &credentials, &next, arn)?;
-        let (previous, kept) = if self.is_code() {
+        let response = self.response(r, &credentials, &next, arn)?;
+        let (previous, stored) = if self.is_code() {
             Default::default()
         } else {
-            (shown.clone(), r.encrypt(&handle.secret, &answer.to_string())?)
+            (presented.clone(), r.encrypt(&handle.secret, &response.to_string())?)
         };
         let grant = Grant {
             key: key.clone(),
             current: hash(&[&next.secret]),
             previous,
-            answer: kept,
+            answer: stored,
             ..grant.clone()
         };
         let rotated = r
             .commit(
                 state.id(),
-                SignInStep::Rotate(Rotate { session: session.name(), from: shown, grant }),
+                SignInStep::Rotate(Rotate { session: session.name(), from: presented, grant }),
             )
             .await?;
-        Ok(rotated.map(|_| answer))
+        Ok(rotated.map(|_| response))
     }
 
-    fn answer(
+    /// Ends a session whose code or refresh token was used twice, and returns the error to report.
+    async fn revoke(
         &self,
-        r: &Request<'_>,
+        r: &Step<'_>,
+        state: &AccountState,
+        session: &Session,
+        arn: &str,
+    ) -> Result<ServiceError, ServiceError> {
+        let error = self.rejection(state);
+        r.cx.audit().note("revokedSessionId", &session.id);
+        r.cx.audit().fail(&error.clone().into());
+        r.commit(state.id(), SignInStep::End(session.name())).await?;
+        let message = format!(
+            "{} showed a used {} of {arn}: two parties had it, so the session {} was ended",
+            r.address, self.request.grant_type, session.id
+        );
+        r.frontend.api.audit_log.report(Rule::TokenReused, self.handle.account, message);
+        Ok(error)
+    }
+
+    fn response(
+        &self,
+        r: &Step<'_>,
         credentials: &Credentials,
         next: &Handle,
         arn: &str,
     ) -> Result<Value, ServiceError> {
-        // The client reads only `sub`, and has the token from this endpoint over TLS (OpenID Connect Core 3.1.3.7).
+        // Unsigned: the client reads only `sub`, and receives the token from this endpoint over TLS
+        // (OpenID Connect Core 3.1.3.7).
         let id_token = [json!({ "alg": "none" }), json!({ "iss": r.origin(), "sub": arn })]
             .map(|part| URL_SAFE_NO_PAD.encode(part.to_string()) + ".");
         let token = credentials.seal(&r.cluster.cluster_key, r.nonce()).map_err(internal)?;
@@ -300,14 +330,17 @@ impl Exchange {
     }
 }
 
-pub(super) async fn token(r: &Request<'_>) -> Outcome {
-    let asked: TokenRequest = serde_json::from_slice(r.body)
+pub(super) async fn token(r: &Step<'_>) -> Outcome {
+    let request: TokenRequest = serde_json::from_slice(r.body)
         .map_err(|_| invalid("The body is no request for a token."))?;
-    let handle: Handle = match &*asked.grant_type {
-        CODE => r.open(CODE, &asked.code).ok_or_else(|| over("AUTHCODE_EXPIRED")),
-        REFRESH => r.open(REFRESH, &asked.refresh_token).ok_or_else(|| over("TOKEN_EXPIRED")),
+    let handle: Handle = match &*request.grant_type {
+        CODE => r.open(CODE, &request.code).ok_or_else(|| sign_in_ended("AUTHCODE_EXPIRED")),
+        REFRESH => {
+            r.open(REFRESH, &request.refresh_token).ok_or_else(|| sign_in_ended("TOKEN_EXPIRED"))
+        }
         _ => Err(invalid(format!("grantType is {CODE} or {REFRESH}."))),
     }?;
+    r.note_account(handle.account);
     let url = format!("{}/v1/token", r.origin());
     let key = verify_dpop(
         r.header("dpop").unwrap_or_default(),
@@ -321,14 +354,12 @@ pub(super) async fn token(r: &Request<'_>) -> Outcome {
             ))
         })?
         .to_vec();
-    let exchange = Exchange { asked, handle, key };
-    let exchanged = async {
-        for _ in 0..2 {
-            if let Some(answer) = exchange.run(r).await? {
-                return Ok(answer);
-            }
+    let exchange = Exchange { request, handle, key };
+    // If a concurrent request rotates the token first, the second run returns its response.
+    for _ in 0..2 {
+        if let Some(response) = exchange.run(r).await? {
+            return Ok(reply::json(&response));
         }
-        Err(over("TOKEN_EXPIRED"))
-    };
-    Ok(reply::json(&r.recorded("signin:CreateOAuth2Token", exchanged).await?))
+    }
+    Err(sign_in_ended("TOKEN_EXPIRED").into())
 }

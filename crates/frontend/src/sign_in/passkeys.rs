@@ -1,13 +1,15 @@
 //! Registers and verifies passkeys with `webauthn-rs`.
 //!
-//! No node remembers a challenge: it follows from the browser's cookie and a time, so any node can
-//! check the answer. The log takes only a later time than the passkey's last, so each is good once.
+//! No node stores a challenge: it is derived from the browser's cookie and a time, so any node can
+//! verify the response. The Raft group accepts only a time later than the passkey's last one, so
+//! each challenge works once.
 
 use std::time::Duration;
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
 use serde_json::{Value, json};
 use tidegate_authn::payload_hash;
+use tidegate_cluster::config::NodeConfig;
 use tidegate_console::sign_in::Ceremony;
 use tidegate_model::{
     AccountState,
@@ -19,18 +21,23 @@ use webauthn_rs_core::{
     proto::{COSEAlgorithm, Credential, PublicKeyCredential, UserVerificationPolicy},
 };
 
-use super::{internal, invalid, request::Request};
-use tidegate_cluster::config::NodeConfig;
+use super::{
+    reply::{internal, invalid},
+    request::Request,
+};
 
-/// A page's challenge is good for so many milliseconds.
+/// How long a challenge is valid, in milliseconds.
 const CHALLENGE_MILLIS: u64 = 15 * 60_000;
-/// Bytes of a stored credential.
+/// Maximum size of a stored credential.
 const CREDENTIAL_BYTES_MAX: usize = 4_096;
-/// The browser waits this long for the person.
+/// How long the browser waits for the user.
 const TIMEOUT: Duration = Duration::from_mins(5);
 
-/// Refuses settings that would make the cluster's passkeys useless by mistake.
-pub(crate) fn check_console_name(config: &NodeConfig, view: &View) -> Result<(), String> {
+/// Rejects a `console.url` that would accidentally invalidate the cluster's passkeys.
+///
+/// # Errors
+/// A message for the operator.
+pub fn check_console_name(config: &NodeConfig, view: &View) -> Result<(), String> {
     let name = config.console.host();
     let accounts = view.groups.values().flat_map(tidegate_model::GroupState::accounts);
     let mut names = accounts
@@ -44,13 +51,16 @@ pub(crate) fn check_console_name(config: &NodeConfig, view: &View) -> Result<(),
         .map(|passkey| &passkey.console);
     match names.find(|old| **old != name && !config.console.former_names.contains(old)) {
         Some(old) if !name.is_empty() => Err(format!(
-            "people have passkeys for `{old}`, which no browser offers to `{name}`: set console.url back, or have them make recovery codes first and then set console.former_names = [\"{old}\"]"
+            "people have passkeys for `{old}`, which no browser offers to `{name}`: set \
+             console.url back, or have them make recovery codes first and then set \
+             console.former_names = [\"{old}\"]"
         )),
         _ => Ok(()),
     }
 }
 
-/// The library's facade always demands user verification. Its core also takes a key as second factor alone.
+/// Uses the library's core, because its facade requires user verification and so rejects keys that
+/// only serve as a second factor.
 fn verifier(r: &Request<'_>) -> Result<WebauthnCore, ServiceError> {
     let origins = vec![r.origin().parse().map_err(internal)?];
     Ok(WebauthnCore::new_unsafe_experts_only(
@@ -64,11 +74,11 @@ fn verifier(r: &Request<'_>) -> Result<WebauthnCore, ServiceError> {
 }
 
 fn challenge(r: &Request<'_>, time: u64) -> Value {
-    URL_SAFE_NO_PAD.encode(r.bound(&["passkey", &time.to_string()])).into()
+    URL_SAFE_NO_PAD.encode(r.flow_hash(&["passkey", &time.to_string()])).into()
 }
 
-/// The time of the challenge that a form answers, unless it is too old.
-pub(super) fn challenged(r: &Request<'_>) -> Option<u64> {
+/// Returns the time of the challenge that the form responds to, unless it is too old.
+pub(super) fn challenge_time(r: &Request<'_>) -> Option<u64> {
     r.field("challenged")
         .parse()
         .ok()
@@ -79,41 +89,51 @@ fn short_id(credential_id: &[u8]) -> String {
     payload_hash(credential_id).chars().take(26).collect::<String>().to_ascii_uppercase()
 }
 
-/// Asks for any passkey of this console. A list of one person's passkeys would tell that she exists.
-pub(super) fn ask(r: &Request<'_>) -> Ceremony {
+/// Requests any passkey of this console. Listing a user's passkeys would reveal that it exists.
+pub(super) fn request_options(r: &Request<'_>) -> Ceremony {
     r.begin_flow();
     let time = r.cluster.platform.real_wall().0;
-    let options = json!({ "challenge": challenge(r, time), "rpId": r.cluster.config.console.host(), "userVerification": "preferred", "timeout": TIMEOUT.as_millis() });
+    let options = json!({
+        "challenge": challenge(r, time),
+        "rpId": r.cluster.config.console.host(),
+        "userVerification": "preferred",
+        "timeout": TIMEOUT.as_millis(),
+    });
     Ceremony { options: options.to_string(), time }
 }
 
-/// A passkey's answer, with the account and the entity that it claims.
-pub(super) fn claim(r: &Request<'_>) -> Option<(PublicKeyCredential, u64, String)> {
-    let answer: PublicKeyCredential = serde_json::from_str(r.field("credential")).ok()?;
-    let (account, entity) = str::from_utf8(answer.get_user_unique_id()?).ok()?.split_once('/')?;
+/// Returns a passkey's unverified response, with the account and entity that it claims.
+pub(super) fn parse_response(r: &Request<'_>) -> Option<(PublicKeyCredential, u64, String)> {
+    let response: PublicKeyCredential = serde_json::from_str(r.field("credential")).ok()?;
+    let (account, entity) = str::from_utf8(response.get_user_unique_id()?).ok()?.split_once('/')?;
     let (account, entity) = (account.parse().ok()?, entity.to_owned());
-    Some((answer, account, entity))
+    Some((response, account, entity))
 }
 
 pub(super) fn verify<'p>(
     r: &Request<'_>,
-    answer: &PublicKeyCredential,
+    response: &PublicKeyCredential,
     passkeys: &'p [Passkey],
 ) -> Option<(&'p Passkey, PasskeyUse)> {
-    let (id, challenged) = (short_id(answer.get_credential_id()), challenged(r)?);
+    let (id, challenged) = (short_id(response.get_credential_id()), challenge_time(r)?);
     let passkey =
         passkeys.iter().find(|passkey| passkey.id == id && passkey.challenged < challenged)?;
-    let state = json!({ "credentials": [], "policy": "preferred", "challenge": challenge(r, challenged), "allow_backup_eligible_upgrade": true });
+    let state = json!({
+        "credentials": [],
+        "policy": "preferred",
+        "challenge": challenge(r, challenged),
+        "allow_backup_eligible_upgrade": true,
+    });
     let (state, credential) =
         (serde_json::from_value(state).ok()?, serde_json::from_str(&passkey.credential).ok()?);
     let result =
-        verifier(r).ok()?.authenticate_single_credential(answer, &state, &credential).ok()?;
+        verifier(r).ok()?.authenticate_single_credential(response, &state, &credential).ok()?;
     // A thief can set a PIN on a key that was registered without one.
     let is_user_verified = result.user_verified() && credential.user_verified;
     Some((passkey, PasskeyUse { id, challenged, counter: result.counter(), is_user_verified }))
 }
 
-/// The browser's options and the library's state for a new passkey of a user.
+/// Returns the browser's options and the library's state for registering a passkey.
 fn registration(
     r: &Request<'_>,
     account: &AccountState,
@@ -143,7 +163,7 @@ fn registration(
     Ok(both)
 }
 
-pub(super) fn ask_for_new(
+pub(super) fn creation_options(
     r: &Request<'_>,
     account: &AccountState,
     user: &str,
@@ -159,29 +179,29 @@ pub(super) fn register(
     account: &AccountState,
     user: &str,
 ) -> Result<Passkey, ServiceError> {
-    let refused =
+    let rejected =
         |why: &dyn core::fmt::Display| invalid(format!("The passkey was not added: {why}"));
     let [_, state] = registration(
         r,
         account,
         user,
-        challenged(r).ok_or_else(|| refused(&"the page was too old"))?,
+        challenge_time(r).ok_or_else(|| rejected(&"the page was too old"))?,
     )?;
-    let answer = serde_json::from_str(r.field("credential"))
-        .map_err(|_| refused(&"the browser has sent none"))?;
-    let made = verifier(r)?
-        .register_credential(&answer, &serde_json::from_value(state).map_err(internal)?, None)
-        .map_err(|e| refused(&e))?;
-    let credential = json!(made).to_string();
+    let response = serde_json::from_str(r.field("credential"))
+        .map_err(|_| rejected(&"the browser has sent none"))?;
+    let created = verifier(r)?
+        .register_credential(&response, &serde_json::from_value(state).map_err(internal)?, None)
+        .map_err(|e| rejected(&e))?;
+    let credential = json!(created).to_string();
     if credential.len() > CREDENTIAL_BYTES_MAX {
-        return Err(refused(&"it is too large"));
+        return Err(rejected(&"it is too large"));
     }
     Ok(Passkey {
-        id: short_id(&made.cred_id),
+        id: short_id(&created.cred_id),
         label: r.field("label").chars().filter(|c| !c.is_control()).take(40).collect(),
         credential,
         console: r.cluster.config.console.host(),
-        counter: made.counter,
+        counter: created.counter,
         ..Passkey::default()
     })
 }

@@ -1,4 +1,4 @@
-//! The answers of the sign-in door.
+//! The responses and errors of sign-in handlers.
 
 use bytes::Bytes;
 use http::{HeaderValue, Response, StatusCode, header};
@@ -10,17 +10,77 @@ use tidegate_console::{
 };
 use tidegate_service::{Reason, ServiceError};
 
-use super::{internal, request::Request};
+use super::request::Request;
 
 pub(super) type Reply = Response<Full<Bytes>>;
 pub(super) type Outcome = Result<Reply, Stop>;
 
-/// Ends a handler early.
+/// The failure of a handler.
 #[derive(Debug)]
 pub(super) enum Stop {
+    /// An error that is shown on the generic error page.
     Error(ServiceError),
-    /// The visitor must sign in first. The word tells the sign-in page why.
-    SignIn(&'static str),
+    /// An error with a response of its own, such as a form that is shown again.
+    Page(Box<(ServiceError, Reply)>),
+    /// The user must sign in first.
+    SignIn(SignInReason),
+}
+
+/// Why a user must sign in.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum SignInReason {
+    NoSession,
+    Idle,
+    Ended,
+    /// The change requires a recent sign-in.
+    NotRecent,
+}
+
+impl SignInReason {
+    /// Returns the value of the sign-in page's `why` parameter.
+    fn parameter(self) -> &'static str {
+        match self {
+            Self::NoSession => "",
+            Self::Idle => "idle",
+            Self::Ended => "ended",
+            Self::NotRecent => "fresh",
+        }
+    }
+
+    /// Returns the error to record.
+    pub(super) fn error(self) -> ServiceError {
+        match self {
+            Self::NoSession => {
+                ServiceError::new(Reason::MissingAuthenticationToken, "no session cookie")
+            }
+            Self::Idle | Self::Ended => {
+                ServiceError::new(Reason::ExpiredToken, "the session has ended")
+            }
+            Self::NotRecent => denied("This change needs a sign-in of the last five minutes."),
+        }
+    }
+}
+
+pub(super) fn invalid(message: impl Into<String>) -> ServiceError {
+    ServiceError::new(Reason::ValidationError, message)
+}
+
+pub(super) fn denied(message: impl Into<String>) -> ServiceError {
+    ServiceError::new(Reason::AccessDenied, message)
+}
+
+pub(super) fn busy() -> ServiceError {
+    let message = "Too many people try to sign in now. Try again in a moment.";
+    ServiceError::new(Reason::Overloaded, message)
+}
+
+pub(super) fn internal(error: impl core::fmt::Display) -> ServiceError {
+    ServiceError::new(Reason::Internal, format!("{error}"))
+}
+
+/// Fails with `error` in the audit record, and responds with `page`.
+pub(super) fn fail_with(error: ServiceError, page: Outcome) -> Outcome {
+    Err(Stop::Page(Box::new((error, page?))))
 }
 
 impl From<ServiceError> for Stop {
@@ -29,17 +89,17 @@ impl From<ServiceError> for Stop {
     }
 }
 
-fn typed(kind: &'static str, body: String) -> Reply {
+fn with_content_type(kind: &'static str, body: String) -> Reply {
     let mut reply = Reply::new(body.into());
     reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(kind));
     reply
 }
 
 pub(super) fn page(page: &impl Template) -> Outcome {
-    Ok(typed("text/html; charset=utf-8", page.render().map_err(internal)?))
+    Ok(with_content_type("text/html; charset=utf-8", page.render().map_err(internal)?))
 }
 
-/// A page that needs one more source in one directive of the content security policy.
+/// Renders a page that needs one more source in one directive of the content security policy.
 pub(super) fn page_allowing(shown: &impl Template, directive: &str, source: &str) -> Outcome {
     let policy = CONTENT_SECURITY_POLICY.replace(directive, &format!("{directive} {source}"));
     let mut reply = page(shown)?;
@@ -48,7 +108,7 @@ pub(super) fn page_allowing(shown: &impl Template, directive: &str, source: &str
 }
 
 pub(super) fn json(body: &Value) -> Reply {
-    typed("application/json", body.to_string())
+    with_content_type("application/json", body.to_string())
 }
 
 pub(super) fn redirect(to: &str) -> Reply {
@@ -67,25 +127,31 @@ pub(super) fn with_query(url: &str, pairs: &[(&str, &str)]) -> String {
 }
 
 impl Stop {
-    pub(super) fn reply(self, r: &Request<'_>) -> Reply {
-        let uri = &r.parts.uri;
+    /// Returns the error, and the response to send in place of the generic error page.
+    pub(super) fn split(self, r: &Request<'_>) -> (ServiceError, Option<Reply>) {
         match self {
-            Self::Error(error) => refusal(r, &error),
-            Self::SignIn(why) => {
-                let here = uri.path_and_query().map_or("/", http::uri::PathAndQuery::as_str);
-                // This door's own forms post to the page that shows them.
+            Self::Error(error) => (error, None),
+            Self::Page(failure) => (failure.0, Some(failure.1)),
+            Self::SignIn(reason) => {
+                let here = r.parts.uri.path_and_query().map_or("/", |here| here.as_str());
+                // These forms post to the page that shows them.
                 let can_return =
                     !r.is_post() || here.starts_with("/me/") || here.starts_with("/v1/");
-                redirect(&with_query(
-                    "/signin",
-                    &[("why", why), ("next", if can_return { here } else { "/" })],
-                ))
+                let next = if can_return { here } else { "/" };
+                let url = with_query("/signin", &[("why", reason.parameter()), ("next", next)]);
+                (reason.error(), Some(redirect(&url)))
             }
         }
     }
+
+    pub(super) fn into_reply(self, r: &Request<'_>) -> Reply {
+        let (error, page) = self.split(r);
+        page.unwrap_or_else(|| error_page(r.parts.uri.path(), r.region, &error))
+    }
 }
 
-fn refusal(r: &Request<'_>, error: &ServiceError) -> Reply {
+/// Renders the error of a request for `path` at an endpoint in `region`.
+pub(super) fn error_page(path: &str, region: &str, error: &ServiceError) -> Reply {
     let (status, exception, code, mut heading) = match error.reason {
         Reason::Overloaded => (
             StatusCode::TOO_MANY_REQUESTS,
@@ -109,21 +175,23 @@ fn refusal(r: &Request<'_>, error: &ServiceError) -> Reply {
             (StatusCode::BAD_REQUEST, "ValidationException", "INVALID_REQUEST", "That did not work")
         }
     };
-    let (path, mut text) = (r.parts.uri.path(), error.message.clone());
+    let mut text = error.message.clone();
     if path == "/signout" {
         heading = "You are signed out in this browser only";
-        "The home of your account can’t be reached. The session ends by itself after 15 idle minutes.".clone_into(&mut text);
+        let explanation = "The home of your account can’t be reached. The session ends by itself \
+            after 15 idle minutes.";
+        explanation.clone_into(&mut text);
     } else if error.reason == Reason::NoQuorum {
         heading = "Nobody can sign in here now";
         text = format!(
-            "{} can’t reach the home of your account, which checks each sign-in. Who is signed in stays signed in.",
-            r.region
+            "{region} can’t reach the home of your account, which checks each sign-in. Who is \
+             signed in stays signed in."
         );
     }
     let mut reply = if matches!(path, "/v1/token" | "/v1/root-recovery") {
-        let finer = error.details.iter().find(|(key, _)| *key == "error");
+        let specific = error.details.iter().find(|(key, _)| *key == "error");
         let mut reply =
-            json(&json!({ "error": finer.map_or(code, |(_, code)| code), "message": text }));
+            json(&json!({ "error": specific.map_or(code, |(_, code)| code), "message": text }));
         reply.headers_mut().insert("x-amzn-errortype", HeaderValue::from_static(exception));
         reply
     } else {

@@ -1,110 +1,127 @@
-//! One request at the sign-in door, and the steps that all its handlers share.
+//! A browser's request: its form fields and cookies, and the secrets that are derived from them.
 
-use std::{collections::BTreeMap, net::IpAddr, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, net::IpAddr, sync::Arc};
 
 use base64::{Engine as _, engine::general_purpose::URL_SAFE_NO_PAD};
-use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Method, header, request::Parts};
 use parking_lot::Mutex;
 use serde::{Serialize, de::DeserializeOwned};
+use tidegate_api::consistency::{parse_tokens, wait_for_positions};
 use tidegate_authn::{ClusterKey, Mac, merkle};
-use tidegate_model::{
-    AccountState, CallerRef, Command, Envelope,
-    command::caller_kind,
-    sign_in::{SignIn, SignInStep},
-};
-use tidegate_policy::{AccountId, Context};
-use tidegate_replica::GroupId;
-use tidegate_service::{Reason, ServiceError};
+use tidegate_cluster::{Cluster, config::NodeConfig};
+use tidegate_model::{AccountState, ResourceKind};
+use tidegate_net::platform::random_id;
+use tidegate_policy::AccountId;
+use tidegate_service::ServiceError;
 
-use super::{TOKEN, internal, invalid, reply::Reply};
-use tidegate_api::{context, forward};
-use tidegate_audit_log::log;
-use tidegate_cluster::cluster::Cluster;
+use super::reply::{internal, invalid};
+use crate::state::Frontend;
 
-/// Fields of a form that are read.
+/// Further fields of a query or form are ignored.
 const FIELDS_MAX: usize = 32;
-/// A voter waits this long for its group.
-const QUORUM_WAIT: Duration = Duration::from_millis(2_500);
 
-/// A cookie's name, and its attributes beside those that all have.
+/// A cookie's name, and its attributes besides the common ones.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Cookie(&'static str, &'static str);
 
 impl Cookie {
     pub(super) const SESSION: Self = Self("__Host-tidegate-session", "SameSite=Lax");
-    /// Marks a browser that somebody has signed in from.
+    /// Marks a browser that a user has signed in from.
     pub(super) const DEVICE: Self =
         Self("__Host-tidegate-device", "SameSite=Strict; Max-Age=31536000");
-    /// Ties the steps of a sign-in to one browser. It must come along when a provider's page posts.
+    /// Binds the steps of a sign-in to one browser. It must accompany an identity provider's POST.
     pub(super) const FLOW: Self = Self("__Host-tidegate-flow", "SameSite=None");
-    /// The account of the last sign-in, to fill in the form.
+    /// The account of the last sign-in, to prefill the form.
     pub(super) const ACCOUNT: Self =
         Self("__Host-tidegate-account", "SameSite=Lax; Max-Age=31536000");
     /// The page to show after the sign-in.
     pub(super) const NEXT: Self = Self("__Host-tidegate-next", "SameSite=None; Max-Age=600");
+
+    /// Adds a `Set-Cookie` header. An empty value deletes the cookie.
+    pub(super) fn set(self, headers: &mut HeaderMap, value: &str) {
+        let Self(name, attributes) = self;
+        let attributes = if value.is_empty() { "Max-Age=0" } else { attributes };
+        let line = format!("{name}={value}; Path=/; Secure; HttpOnly; {attributes}");
+        if let Ok(line) = HeaderValue::try_from(line) {
+            headers.append(header::SET_COOKIE, line);
+        }
+    }
 }
 
-/// Hashes texts of which one is a long random secret.
+/// Hashes strings of which one is a long random secret.
 pub(super) fn hash(parts: &[&str]) -> Vec<u8> {
     merkle::leaf(parts.iter().map(|part| part.as_bytes())).to_vec()
 }
 
-fn key_of(secret: &str) -> Result<ClusterKey, ServiceError> {
+fn derive_key(secret: &str) -> Result<ClusterKey, ServiceError> {
     ClusterKey::new(1, &merkle::leaf([b"key", secret.as_bytes()])).map_err(internal)
 }
 
 /// Reverses [`Request::encrypt`].
 pub(super) fn decrypt(secret: &str, sealed: &[u8]) -> Option<String> {
-    String::from_utf8(key_of(secret).ok()?.open("", sealed).ok()?).ok()
+    String::from_utf8(derive_key(secret).ok()?.open("", sealed).ok()?).ok()
+}
+
+fn origin(config: &NodeConfig, parts: &Parts) -> String {
+    let scheme = config.console.url.split(':').next().unwrap_or_default();
+    format!("{scheme}://{}", tidegate_api::request::header(parts, "host").unwrap_or_default())
+}
+
+/// Rejects any host but the one in this node's configuration, even in a forwarded request.
+pub(super) fn check_host(config: &NodeConfig, parts: &Parts) -> Result<(), ServiceError> {
+    if config.console.is_own_origin(&origin(config, parts)) {
+        return Ok(());
+    }
+    Err(invalid("This address is not the one in the setting console.url."))
 }
 
 pub(super) struct Request<'a> {
+    pub(super) frontend: &'a Frontend,
     pub(super) cluster: &'a Cluster,
     pub(super) parts: &'a Parts,
-    pub(super) body: &'a Bytes,
+    pub(super) body: &'a [u8],
     pub(super) address: IpAddr,
     /// The region that the browser called.
     pub(super) region: &'a str,
     /// The value of [`Cookie::FLOW`], or a new one.
     flow: String,
     fields: BTreeMap<String, String>,
-    /// Headers for the reply.
-    headers: Mutex<HeaderMap>,
+    /// The cookies to set, whatever the outcome.
+    cookies: Mutex<HeaderMap>,
 }
 
 impl<'a> Request<'a> {
     pub(super) fn new(
-        cluster: &'a Cluster,
+        frontend: &'a Frontend,
         parts: &'a Parts,
-        body: &'a Bytes,
+        body: &'a [u8],
         address: IpAddr,
         region: &'a str,
     ) -> Self {
-        // Anybody can write the query of a link. It must neither replace nor crowd out a typed field.
-        let texts = [parts.uri.query().unwrap_or_default().as_bytes(), body];
-        let fields = texts
+        // An attacker controls a link's query, so it must not replace or crowd out a form field.
+        let fields = [parts.uri.query().unwrap_or_default().as_bytes(), body]
             .into_iter()
             .flat_map(|text| url::form_urlencoded::parse(text).into_owned().take(FIELDS_MAX))
             .collect();
         let request = Self {
-            cluster,
+            frontend,
+            cluster: &frontend.api.cluster,
             parts,
             body,
             address,
             region,
             flow: String::new(),
             fields,
-            headers: Mutex::default(),
+            cookies: Mutex::default(),
         };
-        Self { flow: request.kept_or_drawn(Cookie::FLOW), ..request }
+        Self { flow: request.cookie_or_random(Cookie::FLOW), ..request }
     }
 
     pub(super) fn is_post(&self) -> bool {
         self.parts.method == Method::POST
     }
 
-    /// A field of the form or the query; empty where there is none.
+    /// Returns a field of the form or the query; empty if it is missing.
     pub(super) fn field(&self, name: &str) -> &str {
         self.fields.get(name).map_or("", String::as_str)
     }
@@ -114,72 +131,47 @@ impl<'a> Request<'a> {
     }
 
     pub(super) fn cookie(&self, cookie: Cookie) -> Option<&str> {
-        let lines = self
-            .parts
-            .headers
-            .get_all(header::COOKIE)
-            .into_iter()
-            .filter_map(|line| line.to_str().ok());
+        let lines = self.parts.headers.get_all(header::COOKIE).into_iter();
         lines
+            .filter_map(|line| line.to_str().ok())
             .flat_map(|line| line.split(';'))
             .find_map(|pair| pair.trim().strip_prefix(cookie.0)?.strip_prefix('='))
     }
 
-    /// The value of a cookie that holds random bits, or a new value.
-    pub(super) fn kept_or_drawn(&self, cookie: Cookie) -> String {
-        let is_drawn =
+    /// Returns the value of a cookie that contains a [`Self::random_secret`], or else a new one.
+    pub(super) fn cookie_or_random(&self, cookie: Cookie) -> String {
+        let is_valid =
             |value: &&str| value.len() == 64 && value.bytes().all(|b| b.is_ascii_hexdigit());
-        self.cookie(cookie).filter(is_drawn).map_or_else(|| self.draw(), str::to_owned)
+        self.cookie(cookie).filter(is_valid).map_or_else(|| self.random_secret(), str::to_owned)
     }
 
-    /// An empty value deletes the cookie.
-    pub(super) fn set_cookie(&self, Cookie(name, attributes): Cookie, value: &str) {
-        let attributes = if value.is_empty() { "Max-Age=0" } else { attributes };
-        if let Ok(line) =
-            HeaderValue::try_from(format!("{name}={value}; Path=/; Secure; HttpOnly; {attributes}"))
-        {
-            self.headers.lock().append(header::SET_COOKIE, line);
-        }
+    /// Sets a cookie even if the request fails. An empty value deletes it.
+    pub(super) fn set_cookie(&self, cookie: Cookie, value: &str) {
+        cookie.set(&mut self.cookies.lock(), value);
     }
 
-    pub(super) fn finish(&self, mut reply: Reply) -> Reply {
-        reply.headers_mut().extend(self.headers.lock().clone());
-        reply
+    pub(super) fn take_cookies(&self) -> HeaderMap {
+        core::mem::take(&mut self.cookies.lock())
     }
 
-    /// The console's origin, as the browser called it.
+    /// Returns the console's origin, as the browser called it.
     pub(super) fn origin(&self) -> String {
-        let scheme = self.cluster.config.console.url.split(':').next().unwrap_or_default();
-        let host =
-            self.parts.uri.authority().map(http::uri::Authority::as_str).or(self.header("host"));
-        format!("{scheme}://{}", host.unwrap_or_default())
+        origin(&self.cluster.config, self.parts)
     }
 
-    /// Refuses every name but that of this node's settings, also where another node brought the request.
-    pub(super) fn check_host(&self) -> Result<(), ServiceError> {
-        if self.cluster.config.console.is_own_origin(&self.origin()) {
-            return Ok(());
-        }
-        Err(invalid("This address is not the one in the setting console.url."))
-    }
-
-    /// The cluster's time, in milliseconds since the Unix epoch.
+    /// Returns the cluster's time, in milliseconds since the Unix epoch.
     pub(super) fn now(&self) -> u64 {
         self.cluster.platform.wall().0
     }
 
-    pub(super) fn context(&self, region: &str) -> Context {
-        context::circumstances(
-            self.cluster,
-            &|name| self.header(name).map(str::to_owned),
-            Some(self.address),
-            region,
-        )
+    /// Returns the request's condition keys, with `region` as `aws:RequestedRegion`.
+    pub(super) fn condition_keys(&self, region: &str) -> tidegate_policy::Context {
+        self.frontend.api.global_keys.for_request(self.cluster, self.parts, self.address, region)
     }
 
-    /// 256 random bits in hexadecimal.
-    pub(super) fn draw(&self) -> String {
-        hex::encode([context::draw(self.cluster), context::draw(self.cluster)].concat())
+    /// Returns 256 random bits in hexadecimal.
+    pub(super) fn random_secret(&self) -> String {
+        hex::encode([(); 2].map(|()| random_id(self.cluster.platform.as_ref())).concat())
     }
 
     pub(super) fn nonce(&self) -> [u8; 12] {
@@ -188,151 +180,67 @@ impl<'a> Request<'a> {
         nonce
     }
 
-    /// A hash that only nodes can compute.
-    pub(super) fn keyed(&self, parts: &[&str]) -> Vec<u8> {
+    /// Returns a hash that only nodes can compute.
+    pub(super) fn keyed_hash(&self, parts: &[&str]) -> Vec<u8> {
         hash(&[&Mac::new(&self.cluster.cluster_key, "sign-in v1").write(&hash(parts))])
     }
 
-    /// The same, and another one for each browser. Pages that show one call [`Self::begin_flow`].
-    pub(super) fn bound(&self, parts: &[&str]) -> Vec<u8> {
-        self.keyed(&[&[&*self.flow], parts].concat())
+    /// Returns a [`Self::keyed_hash`] that differs for each browser. A page that contains one must
+    /// call [`Self::begin_flow`].
+    pub(super) fn flow_hash(&self, parts: &[&str]) -> Vec<u8> {
+        self.keyed_hash(&[&[&*self.flow], parts].concat())
     }
 
     pub(super) fn begin_flow(&self) {
         self.set_cookie(Cookie::FLOW, &self.flow);
     }
 
-    /// Seals a value for a client to bring back. Every node can forge one, so it proves no person.
+    /// Seals a value for a client to send back. Any node can forge one, so it authenticates nobody.
     pub(super) fn seal(
         &self,
         purpose: &str,
         value: &impl Serialize,
     ) -> Result<String, ServiceError> {
         let plain = serde_json::to_vec(value).map_err(internal)?;
-        Ok(URL_SAFE_NO_PAD.encode(
-            self.cluster.cluster_key.seal(purpose, &plain, self.nonce()).map_err(internal)?,
-        ))
+        let sealed = self.cluster.cluster_key.seal(purpose, &plain, self.nonce());
+        Ok(URL_SAFE_NO_PAD.encode(sealed.map_err(internal)?))
     }
 
+    /// Reverses [`Self::seal`].
     pub(super) fn open<T: DeserializeOwned>(&self, purpose: &str, text: &str) -> Option<T> {
-        serde_json::from_slice(
-            &self.cluster.cluster_key.open(purpose, &URL_SAFE_NO_PAD.decode(text).ok()?).ok()?,
-        )
-        .ok()
+        let sealed = URL_SAFE_NO_PAD.decode(text).ok()?;
+        serde_json::from_slice(&self.cluster.cluster_key.open(purpose, &sealed).ok()?).ok()
     }
 
-    /// Encrypts a text for a record. Only a node that is shown the secret can read it.
+    /// Encrypts text for a record. A node can read it only while a client presents `secret`.
     pub(super) fn encrypt(&self, secret: &str, text: &str) -> Result<Vec<u8>, ServiceError> {
-        key_of(secret)?.seal("", text.as_bytes(), self.nonce()).map_err(internal)
+        derive_key(secret)?.seal("", text.as_bytes(), self.nonce()).map_err(internal)
     }
 
-    /// The account that people name by its number or alias.
-    pub(super) fn account_named(&self, text: &str) -> Option<u64> {
+    /// Resolves an account id or alias that a user has typed.
+    pub(super) fn resolve_account(&self, text: &str) -> Option<u64> {
         let (view, text) = (self.cluster.views.load(), text.trim().to_ascii_lowercase());
         let digits = text.replace('-', "");
-        // An alias stays reserved for a while after its account has given it up.
+        // An alias stays reserved for a while after its account has released it.
         let has_alias = |number: &u64| {
-            self.state(*number).is_some_and(|state| {
-                state.resource(tidegate_model::ResourceKind::AccountAlias, &text).is_some()
-            })
+            self.account(*number)
+                .is_some_and(|state| state.resource(ResourceKind::AccountAlias, &text).is_some())
         };
-        digits
-            .parse()
-            .ok()
-            .filter(|_| digits.len() == 12)
-            .or_else(|| view.directory.alias(&text).filter(has_alias))
+        let id = digits.parse().ok().filter(|_| digits.len() == 12);
+        id.or_else(|| view.directory.alias(&text).filter(has_alias))
     }
 
-    /// An account in this node's present view.
-    pub(super) fn state(&self, account: u64) -> Option<Arc<AccountState>> {
+    /// Returns an account in this node's current view.
+    pub(super) fn account(&self, account: u64) -> Option<Arc<AccountState>> {
         self.cluster.views.load().account(AccountId::from_u64(account).ok()?).ok().cloned()
     }
 
-    /// Goes on only at a voter of the account, and gives its newest state. An account that does not
-    /// exist takes the same way.
-    pub(super) async fn home(
-        &self,
-        account: u64,
-    ) -> Result<Option<Arc<AccountState>>, ServiceError> {
-        let (cluster, view) = (self.cluster, self.cluster.views.load());
-        let group = AccountId::from_u64(account).ok().and_then(|id| view.group_of(id).ok());
-        let group = group.or(view.directory.group_for(account)).unwrap_or(GroupId::DIRECTORY);
-        if cluster.group(group).is_none() {
-            forward::want(group);
-            return Err(forward::elsewhere());
+    /// Waits until this node's view covers a consistency token. The change is committed either
+    /// way, so a timeout is not an error.
+    pub(super) async fn wait_for(&self, token: &str) {
+        if let Ok(positions) = parse_tokens(self.cluster, [token]) {
+            let timeout = self.cluster.wait_max();
+            let _timed_out = wait_for_positions(self.cluster, &positions, timeout).await;
         }
-        context::covering(cluster, &cluster.read_index(group, QUORUM_WAIT).await?).await?;
-        Ok(self.state(account))
-    }
-
-    /// Waits until this node shows a change, names it in the reply, and gives its token.
-    pub(super) async fn settle(
-        &self,
-        account: AccountId,
-        (group, index): (GroupId, u64),
-    ) -> Result<String, ServiceError> {
-        let token = context::token_of(self.cluster, account, group, index)?;
-        super::wait_for(self.cluster, &token).await;
-        self.headers.lock().insert(TOKEN, token.parse().map_err(internal)?);
-        Ok(token)
-    }
-
-    /// Has the account's log judge a step. Gives its place there, or `None` if it was refused.
-    pub(super) async fn propose(
-        &self,
-        account: AccountId,
-        step: SignInStep,
-    ) -> Result<Option<(GroupId, u64)>, ServiceError> {
-        // Strangers must not push the account's own request ids out of its memory.
-        let is_unproven = matches!(&step, SignInStep::Attempt(attempt) if attempt.session.is_none() && attempt.factor.is_none());
-        let envelope = Envelope {
-            request_id: if is_unproven { String::new() } else { self.draw() },
-            account: account.as_u64(),
-            caller: Some(CallerRef { kind: caller_kind::SIGN_IN_DOOR, ..CallerRef::default() }),
-            command: Some(Command::SignIn(Box::new(SignIn { step: Some(step) }))),
-            ..Envelope::default()
-        };
-        match Box::pin(self.cluster.propose_for(account, &envelope, self.cluster.patience())).await
-        {
-            Ok((group, index, done)) => {
-                Ok((done.reply == Some(tidegate_model::Reply::Done(true)))
-                    .then_some((group, index)))
-            }
-            Err(error) if error.reason == Reason::AccessDenied => Ok(None),
-            Err(error) => Err(error),
-        }
-    }
-
-    /// The same for a step that the next request must see. Gives its token.
-    pub(super) async fn commit(
-        &self,
-        account: AccountId,
-        step: SignInStep,
-    ) -> Result<Option<String>, ServiceError> {
-        let Some(place) = self.propose(account, step).await? else { return Ok(None) };
-        self.settle(account, place).await.map(Some)
-    }
-
-    pub(super) fn record(&self) -> log::Call<'a> {
-        log::Call::begin(self.cluster, self.parts, Some(self.address), self.region, "")
-    }
-
-    /// Runs `work` as one event of the audit trail. `event` is `SERVICE:NAME`.
-    pub(super) async fn recorded<T>(
-        &self,
-        event: &str,
-        work: impl Future<Output = Result<T, ServiceError>>,
-    ) -> Result<T, ServiceError> {
-        let (record, (service, name)) = (self.record(), event.split_once(':').unwrap_or_default());
-        let named = async {
-            log::call::name(service, name);
-            work.await
-        };
-        let done = record.scope(Box::pin(named)).await;
-        if let Err(error) = &done {
-            record.refuse(error.clone().into());
-        }
-        record.finish(done.is_ok(), &mut HeaderMap::new()).await?;
-        done
     }
 }

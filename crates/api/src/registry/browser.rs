@@ -1,0 +1,87 @@
+//! Operations that a browser performs without a signature: console reads and sign-in steps.
+//!
+//! Their input and output are pages, so their handlers are in `tidegate-frontend`.
+
+use super::operation;
+use crate::operation::Operation;
+
+/// Reads the account for a list of users.
+pub const LIST_USERS: Operation = operation!(Iam, ListUsers, Read);
+/// Reads the account for a list of groups.
+pub const LIST_GROUPS: Operation = operation!(Iam, ListGroups, Read);
+/// Reads the account for a list of roles.
+pub const LIST_ROLES: Operation = operation!(Iam, ListRoles, Read);
+/// Reads the account for a list of managed policies.
+pub const LIST_POLICIES: Operation = operation!(Iam, ListPolicies, Read);
+/// Reads the account for the credential columns of the user list.
+pub const GET_CREDENTIAL_REPORT: Operation = operation!(Iam, GetCredentialReport, Read);
+/// Reads the account for the services that an entity last used.
+pub const GET_SERVICE_LAST_ACCESSED_DETAILS: Operation =
+    operation!(Iam, GetServiceLastAccessedDetails, Read);
+/// Reads the account to analyze the impact of a policy change.
+pub const GET_ACCOUNT_AUTHORIZATION_DETAILS: Operation =
+    operation!(Iam, GetAccountAuthorizationDetails, Read);
+/// Explains a decision. The required permission depends on the principal in question.
+pub const EXPLAIN: Operation =
+    operation!(Tidegate, Explain, Read, CustomAuthorization, Expensive(Simulations));
+
+/// Renders a sign-in or self-service form. It is not recorded.
+pub const GET_SIGN_IN_PAGE: Operation = operation!(SignIn, GetSignInPage, Read, Unsigned);
+/// Checks a password, MFA code, passkey or identity provider response, and creates a session.
+pub const CONSOLE_LOGIN: Operation = operation!(SignIn, ConsoleLogin, Session, Unsigned);
+/// The record of a [`CONSOLE_LOGIN`] that accepted the password and requires an MFA device.
+pub const CHECK_MFA: Operation = operation!(SignIn, CheckMfa, Write, Unsigned);
+/// The record of a [`CONSOLE_LOGIN`] that accepted all credentials, but requires a new password or
+/// the choice of a role.
+pub const CREDENTIAL_VERIFICATION: Operation =
+    operation!(SignIn, CredentialVerification, Write, Unsigned);
+/// Ends a browser's session.
+pub const CONSOLE_LOGOUT: Operation = operation!(SignIn, ConsoleLogout, Write, Unsigned);
+/// Adds a passkey or an authenticator app for the signed-in user.
+pub const ENABLE_MFA_DEVICE: Operation = operation!(Iam, EnableMFADevice, Write, Unsigned);
+/// Removes a passkey or an authenticator app of the signed-in user.
+pub const DEACTIVATE_MFA_DEVICE: Operation = operation!(Iam, DeactivateMFADevice, Write, Unsigned);
+/// Replaces the signed-in user's recovery codes.
+pub const RECOVERY_CODES_UPDATED: Operation =
+    operation!(SignIn, RecoveryCodesUpdated, Write, Unsigned);
+/// Changes the signed-in user's password.
+pub const CHANGE_PASSWORD: Operation = operation!(Iam, ChangePassword, Write, Unsigned);
+/// The record of a root user's [`CHANGE_PASSWORD`], and of a required change during sign-in.
+pub const PASSWORD_UPDATED: Operation = operation!(SignIn, PasswordUpdated, Write, Unsigned);
+/// Issues an authorization code for `aws login`.
+pub const AUTHORIZE_OAUTH2_ACCESS: Operation =
+    operation!(SignIn, AuthorizeOAuth2Access, Write, Unsigned);
+/// Exchanges an authorization code or a refresh token for credentials.
+pub const CREATE_OAUTH2_TOKEN: Operation = operation!(SignIn, CreateOAuth2Token, Session, Unsigned);
+/// Starts the recovery of a root user. Raises the `RootRecovery` alarm.
+pub const PASSWORD_RECOVERY_REQUESTED: Operation =
+    operation!(SignIn, PasswordRecoveryRequested, Write, Unsigned);
+/// Completes the recovery of a root user. Raises the `RootRecovery` alarm.
+pub const PASSWORD_RECOVERY_COMPLETED: Operation =
+    operation!(SignIn, PasswordRecoveryCompleted, Write, Unsigned);
+
+/// Every browser operation.
+pub static OPERATIONS: &[Operation] = &[
+    LIST_USERS,
+    LIST_GROUPS,
+    LIST_ROLES,
+    LIST_POLICIES,
+    GET_CREDENTIAL_REPORT,
+    GET_SERVICE_LAST_ACCESSED_DETAILS,
+    GET_ACCOUNT_AUTHORIZATION_DETAILS,
+    EXPLAIN,
+    GET_SIGN_IN_PAGE,
+    CONSOLE_LOGIN,
+    CHECK_MFA,
+    CREDENTIAL_VERIFICATION,
+    CONSOLE_LOGOUT,
+    ENABLE_MFA_DEVICE,
+    DEACTIVATE_MFA_DEVICE,
+    RECOVERY_CODES_UPDATED,
+    CHANGE_PASSWORD,
+    PASSWORD_UPDATED,
+    AUTHORIZE_OAUTH2_ACCESS,
+    CREATE_OAUTH2_TOKEN,
+    PASSWORD_RECOVERY_REQUESTED,
+    PASSWORD_RECOVERY_COMPLETED,
+];
