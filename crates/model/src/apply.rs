@@ -5,6 +5,7 @@ mod credentials;
 mod entities;
 mod erase;
 mod federation;
+mod fingerprint;
 mod held;
 mod mfa;
 mod people;
@@ -34,7 +35,6 @@ use crate::{
     record,
     region::Subject,
     rejection::{Rejection, RejectionKind},
-    resource::{Body, Change},
     state::{AccountState as Account, Applied},
     validate::check_reserved_tags,
     version::{TEST_VERSION, TEST_VERSION_PREFIX},
@@ -456,62 +456,6 @@ impl Step<'_> {
             | Command::SetClock(_) => {
                 Err(Rejection::invalid("This command belongs to the directory."))
             }
-        }
-    }
-}
-
-impl Command {
-    /// Clears what the serving node drew at random, so that a retry through another node is the same request.
-    pub(crate) fn forget_drawn(&mut self) {
-        match self {
-            Self::CreateUser(c) => c.id.clear(),
-            Self::CreateGroup(c) => c.id.clear(),
-            Self::CreateRole(c) => {
-                c.id.clear();
-                c.principals.clear();
-            }
-            Self::UpdateRole(c) => c.principals.clear(),
-            Self::CreatePolicy(c) => c.id.clear(),
-            Self::CreateAccessKey(c) => {
-                c.id.clear();
-                c.sealed_secret.clear();
-            }
-            Self::ChangeResource(c) => {
-                if let Some(Change::Create(r) | Change::Update(r)) = &mut c.change {
-                    r.id.clear();
-                    match &mut r.body {
-                        Some(Body::LoginProfile(login)) => login.hash.clear(),
-                        Some(Body::AuditSink(sink)) => sink.sealed.clear(),
-                        Some(Body::ServiceCredential(credential)) => credential.hash.clear(),
-                        Some(Body::Instance(instance)) => {
-                            instance.secret_hash.clear();
-                            r.name.clear();
-                            c.name.clear();
-                        }
-                        _ => {}
-                    }
-                    if let Some(Body::MfaDevice(device)) = &mut r.body {
-                        device.sealed_seed.clear();
-                    }
-                }
-            }
-            Self::CreateServiceLinkedRole(c) => c.id.clear(),
-            Self::DeleteServiceLinkedRole(c) => c.task.clear(),
-            // Keys, their names and the issuer are the serving node's.
-            Self::ChangeOutbound(c) => {
-                c.keys.clear();
-                c.issuer.clear();
-            }
-            Self::ChangePassword(c) => c.hash.clear(),
-            Self::ChangeSignIn(c) => people::forget_drawn(c),
-            Self::ReserveAccount(c) => {
-                if let Some(placement) = c.placement.as_mut() {
-                    placement.root_key = None;
-                    placement.account = 0;
-                    placement.group = 0;
-                }
-            }
-            _ => {}
         }
     }
 }

@@ -7,7 +7,9 @@
 mod changes;
 mod subject;
 
-use tidegate_policy::{Action, Context, Decision, Organization, PrincipalKind, Request, Value};
+use tidegate_policy::{
+    Action, Context, Decision, Organization, Principal, PrincipalKind, Request, Value,
+};
 
 use crate::{AccountState, Command, Rejection, Resolved, record::Tag};
 
@@ -15,6 +17,40 @@ pub use subject::{Collection, Subject};
 
 /// The condition keys by which a call says in which organization the caller's account is.
 const ORGANIZATION: [&str; 2] = ["aws:PrincipalOrgID", "aws:PrincipalOrgPaths"];
+
+/// The condition key for a permissions boundary.
+const BOUNDARY: &str = "iam:PermissionsBoundary";
+
+/// The actions for which [`BOUNDARY`] is the boundary that the user or role already has. For the
+/// actions that set a boundary, it is the one in the request.
+const OWN_BOUNDARY_ACTIONS: [&str; 15] = [
+    "iam:AttachRolePolicy",
+    "iam:AttachUserPolicy",
+    "iam:DeleteRole",
+    "iam:DeleteRolePermissionsBoundary",
+    "iam:DeleteRolePolicy",
+    "iam:DeleteUserPermissionsBoundary",
+    "iam:DeleteUserPolicy",
+    "iam:DetachRolePolicy",
+    "iam:DetachUserPolicy",
+    "iam:GetRole",
+    "iam:PutRolePolicy",
+    "iam:PutUserPolicy",
+    "iam:UpdateAssumeRolePolicy",
+    "iam:UpdateRole",
+    "iam:UpdateRoleDescription",
+];
+
+fn uses_own_boundary(action: &str) -> bool {
+    OWN_BOUNDARY_ACTIONS.iter().any(|listed| listed.eq_ignore_ascii_case(action))
+}
+
+/// Returns true if the condition key `key` refers to a tag of the resource.
+pub fn is_resource_tag(key: &str) -> bool {
+    key.split_once('/').is_some_and(|(prefix, _)| {
+        ["aws:ResourceTag", "iam:ResourceTag"].iter().any(|tag| tag.eq_ignore_ascii_case(prefix))
+    })
+}
 
 /// One permission that an operation needs.
 #[derive(Clone, Debug)]
@@ -25,9 +61,19 @@ pub struct Need {
 }
 
 impl Need {
-    /// The permission to do `action`, such as `iam:GetUser`, to `subject`.
+    /// Creates the permission to perform `action`, such as `iam:GetUser`, on `subject`. If the
+    /// action has the subject's own permissions boundary as a condition key, it is included.
     pub fn new(action: &str, subject: Subject) -> Self {
-        Self { action: action.to_owned(), subject, keys: Vec::new() }
+        let has_boundary = !subject.boundary().is_empty() && uses_own_boundary(action);
+        let boundary = has_boundary.then(|| (BOUNDARY.to_owned(), subject.boundary().into()));
+        Self { action: action.to_owned(), keys: boundary.into_iter().collect(), subject }
+    }
+
+    /// Returns true if the value of the condition key `key`, or its absence, follows from the
+    /// subject's record.
+    pub fn derives(&self, key: &str) -> bool {
+        is_resource_tag(key)
+            || (key.eq_ignore_ascii_case(BOUNDARY) && uses_own_boundary(&self.action))
     }
 
     /// The same where the action also knows `key`.
@@ -35,13 +81,6 @@ impl Need {
     pub fn with(mut self, key: &str, value: impl Into<Value>) -> Self {
         self.keys.push((key.to_owned(), value.into()));
         self
-    }
-
-    /// The same where the action knows the permissions boundary that the subject has.
-    #[must_use]
-    pub fn with_own_boundary(self) -> Self {
-        let boundary = self.subject.boundary().to_owned();
-        self.with_text("iam:PermissionsBoundary", &boundary)
     }
 
     /// The same with `key`, unless its value is empty: a key without a value is absent.
@@ -118,19 +157,21 @@ impl Need {
         organization: Option<&Organization>,
         tell: impl FnOnce(&Request<'_>, &Decision, String) -> R,
     ) -> Option<Result<R, tidegate_policy::ActionError>> {
-        let refusal = |request: &Request<'_>, decision: &Decision| {
-            decision.denied_sentence(request).map(|sentence| tell(request, decision, sentence))
+        let refusal = |request: &Request<'_>| {
+            let decision = caller.authorize(request);
+            decision.denied_sentence(request).map(|sentence| tell(request, &decision, sentence))
         };
-        self.decide(caller, circumstances, organization, refusal).transpose()
+        self.with_request(&caller.principal, circumstances, organization, refusal).transpose()
     }
 
-    /// The same for a reader of every decision, also of an allow.
-    pub fn decide<R>(
+    /// Builds the request that policies are evaluated against, and passes it to `evaluate`.
+    /// Enforcement and the decision API both use it, so they see the same condition keys.
+    pub fn with_request<R>(
         &self,
-        caller: &Resolved,
+        principal: &Principal,
         circumstances: &Context,
         organization: Option<&Organization>,
-        read: impl FnOnce(&Request<'_>, &Decision) -> R,
+        evaluate: impl FnOnce(&Request<'_>) -> R,
     ) -> Result<R, tidegate_policy::ActionError> {
         let action = Action::parse(&self.action)?;
         let mut context = self.context(circumstances);
@@ -139,11 +180,9 @@ impl Need {
             context.insert("aws:ResourceOrgID", organization.id());
             context.insert("aws:ResourceOrgPaths", organization.paths().to_vec());
         }
-        let request = Request {
-            organization,
-            ..Request::new(&caller.principal, &action, self.resource(), &context)
-        };
-        Ok(read(&request, &caller.authorize(&request)))
+        let request =
+            Request { organization, ..Request::new(principal, &action, self.resource(), &context) };
+        Ok(evaluate(&request))
     }
 }
 

@@ -9,6 +9,7 @@ use sha2::{Digest, Sha256};
 
 use crate::{
     Envelope, Outcome, REQUEST_MEMORY_MILLIS, REQUESTS_MAX, REQUESTS_OF_GROUP_MAX,
+    command::{CallerRef, caller_kind},
     rejection::{Rejection, RejectionKind},
     state::{BadRecord, LocalRow},
 };
@@ -44,13 +45,27 @@ fn row_key((account, id): &Name) -> Bytes {
     [&account.to_be_bytes()[..], id.as_bytes()].concat().into()
 }
 
-/// What makes two requests the same: all but their id and their trace. Ids and secrets that the serving node drew anew are left
-/// out by comparing what the caller typed.
+/// Identifies a role session by its role and name, because an SDK may refresh its credentials
+/// between two attempts of a request.
+fn stable_identity(caller: &CallerRef) -> CallerRef {
+    if caller.kind != caller_kind::SESSION {
+        return caller.clone();
+    }
+    CallerRef {
+        kind: caller.kind,
+        account: caller.account,
+        id: caller.id.clone(),
+        session: caller.session.clone(),
+        ..CallerRef::default()
+    }
+}
+
+/// Hashes the parts of a request that all of its attempts have in common.
 fn fingerprint(envelope: &Envelope) -> Vec<u8> {
     let mut plain = Envelope {
         request_id: envelope.request_id.clone(),
         account: envelope.account,
-        caller: envelope.caller.clone(),
+        caller: envelope.caller.as_ref().map(stable_identity),
         command: envelope.command.clone(),
         ..Envelope::default()
     };

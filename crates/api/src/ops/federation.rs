@@ -1,171 +1,104 @@
-//! Calls of those for whom an identity provider speaks: not signed, since what they bring is what proves who they are.
+//! Identity federation: sessions for users of external providers, and tokens for external services.
+//!
+//! `AssumeRoleWithSAML` and `AssumeRoleWithWebIdentity` are not signed. The assertion or token in
+//! the request authenticates the caller.
 
-mod outbound;
+pub(crate) mod outbound;
 mod published;
-mod saml;
-mod web_identity;
+pub(crate) mod saml;
+pub(crate) mod web_identity;
 
-use std::net::IpAddr;
-
-use http::request::Parts;
 use tidegate_audit::{Identity, cut};
-use tidegate_aws_protocol::{Asked, AwsError, Code, Fields, Form, Service};
-use tidegate_policy::{AccountId, Arn, UnixMillis};
+use tidegate_aws_protocol::{Code, Fields};
+use tidegate_policy::{AccountId, Arn};
 use tidegate_replica::GroupId;
 use tidegate_service::{AssumeFederated, Vouched, assume_federated};
 
-pub(crate) use self::web_identity::provider_name;
-pub(super) use self::{
-    outbound::{disable, enable, get_info, get_token},
-    published::published,
-};
-use super::sts;
-use crate::authenticate;
-use crate::context::{self, Consistency, ReadView};
-use tidegate_cluster::{attestation, cluster::Cluster};
-use tidegate_frontend::aws::{
-    headers::Wanted,
-    response::{Answered, Outcome},
+use crate::{
+    consistency::{Consistency, ReadView},
+    context::Context,
+    error::ApiError,
+    ops::sts,
 };
 
-/// The operations that are served to those who do not sign.
-#[cfg(test)]
-pub(super) const SERVED: [(Service, &str); 2] =
-    [(Service::Sts, "AssumeRoleWithSAML"), (Service::Sts, "AssumeRoleWithWebIdentity")];
+pub use self::{published::published, web_identity::provider_name};
 
-/// A call of somebody who is still to be known.
-pub(super) struct Stranger<'a> {
-    cluster: &'a Cluster,
-    parts: &'a Parts,
-    address: IpAddr,
-    /// The region of the node that the client called.
-    region: &'a str,
-    input: Fields,
-    wanted: &'a Wanted,
-}
-
-/// What a form asks for, if that is served without a signature.
-pub(super) fn asked(form: &Form) -> Option<Result<Asked, AwsError>> {
-    let action = form.text("Action")?;
-    let served = matches!(action, "AssumeRoleWithSAML" | "AssumeRoleWithWebIdentity");
-    served.then(|| Asked::read(form, Some(Service::Sts)))
-}
-
-/// Serves a call of a stranger.
-pub(super) async fn serve(
-    cluster: &Cluster,
-    came: &authenticate::Came<'_>,
-    wanted: &Wanted,
-    asked: Asked,
-    form: &Form,
-) -> Outcome {
-    let authenticate::Came { parts, address, carrier, .. } = *came;
-    let region = carrier.unwrap_or(cluster.region.as_str());
-    let stranger = Stranger {
-        cluster,
-        parts,
-        address,
-        region,
-        input: super::recorded::input(asked, form)?,
-        wanted,
-    };
-    attestation::settled(cluster).await;
-    match asked.operation.name.as_str() {
-        "AssumeRoleWithSAML" => saml::assume_role(&stranger).await,
-        _ => web_identity::assume_role(&stranger).await,
-    }
-}
-
-/// The account that an ARN of a call names.
-fn account_of(arn: &str) -> Result<AccountId, AwsError> {
+/// Returns the account in an ARN.
+fn account_of(arn: &str) -> Result<AccountId, ApiError> {
     let account = Arn::parse(arn).ok().and_then(|arn| arn.account_id());
-    account.ok_or_else(|| AwsError::new(Code::ValidationError, format!("{arn} is invalid")))
+    account.ok_or_else(|| ApiError::new(Code::ValidationError, format!("{arn} is invalid")))
 }
 
-fn invalid_token(message: impl Into<String>) -> AwsError {
-    AwsError::new(Code::InvalidIdentityToken, message)
+fn invalid_token(message: impl Into<String>) -> ApiError {
+    ApiError::new(Code::InvalidIdentityToken, message)
 }
 
-impl Stranger<'_> {
-    fn text(&self, name: &str) -> String {
-        self.input.text_or_empty(name)
-    }
+/// Names the caller in the audit record, once the provider's assertion has been verified.
+fn identify(
+    cx: &Context,
+    account: AccountId,
+    kind: &str,
+    provider: &str,
+    id: &str,
+    subject: &str,
+) -> Result<(), ApiError> {
+    let identity = Identity {
+        kind: kind.to_owned(),
+        principal_id: cut(id),
+        name: cut(subject),
+        provider: cut(provider),
+        ..Identity::default()
+    };
+    let identified = cx.audit().identify_as(account.as_u64(), identity);
+    identified.map_err(|error| ApiError::new(Code::Throttling, error.message))
+}
 
-    /// Names the caller for the audit trail, once the provider's word is verified.
-    fn vouch(
-        &self,
-        account: AccountId,
-        kind: &str,
-        provider: &str,
-        id: &str,
-        subject: &str,
-    ) -> Result<(), AwsError> {
-        let identity = Identity {
-            kind: kind.to_owned(),
-            principal_id: cut(id),
-            name: cut(subject),
-            provider: cut(provider),
-            ..Identity::default()
-        };
-        crate::audit::record::vouch(self.cluster, account.as_u64(), identity)
-            .map_err(|e| AwsError::new(Code::Throttling, e.message))
-    }
+/// Returns a view of `account` that satisfies the request's consistency option, and its groups.
+async fn view_of_account(
+    cx: &Context,
+    account: AccountId,
+) -> Result<(ReadView, [GroupId; 2]), ApiError> {
+    let group = cx.cluster()?.views.load().group_of(account).unwrap_or(GroupId::DIRECTORY);
+    let groups = [GroupId::DIRECTORY, group];
+    Ok((cx.view_of(&groups).await?, groups))
+}
 
-    fn now(&self) -> UnixMillis {
-        self.cluster.platform.wall()
-    }
-
-    /// A view that is as fresh as the call asks for, about an account; and the groups that it is about.
-    async fn view(&self, account: AccountId) -> Result<(ReadView, [GroupId; 2]), AwsError> {
-        let present = self.cluster.views.load();
-        let group = present.group_of(account).unwrap_or(GroupId::DIRECTORY);
-        let groups = [GroupId::DIRECTORY, group];
-        Ok((context::view(self.cluster, &self.wanted.reads, &groups).await?, groups))
-    }
-
-    /// The session, on a view of now: what was fetched meanwhile may have taken a while. `output`: what the answer says besides.
-    async fn assume(
-        &self,
-        output: Fields,
-        vouched: &Vouched<'_>,
-        session_name: &str,
-        account: AccountId,
-        groups: &[GroupId],
-    ) -> Outcome {
-        let packed = sts::packed(&self.input)?;
-        let seen = context::view(self.cluster, &Consistency::Eventual, groups).await?;
-        let seconds = self.input.integer("DurationSeconds").unwrap_or_default();
-        let role_arn = self.text("RoleArn");
-        let (policies, readable) = sts::policies_later(&self.input, seen.account(account)?);
-        let request = AssumeFederated {
-            role_arn: &role_arn,
-            session_name,
-            duration_seconds: u32::try_from(seconds).unwrap_or_default(),
-            policies,
-            context: authenticate::context(self.cluster, self.parts, self.address, self.region),
-        };
-        let cluster = self.cluster;
-        let mut entropy = |bytes: &mut [u8]| cluster.platform.entropy(bytes);
-        let assumed = assume_federated(
-            &seen,
-            vouched,
-            &request,
-            self.now(),
-            &mut entropy,
-            &cluster.cluster_key,
-        )?;
-        readable?;
-        let session = &assumed.session;
-        let user = Fields::new()
-            .with("AssumedRoleId", format!("{}:{}", session.role_id, session.name))
-            .with("Arn", &*assumed.arn);
-        let output = output
-            .with("Credentials", sts::credentials(cluster, session, &assumed.token)?)
-            .with("AssumedRoleUser", user)
-            .with("Audience", &*vouched.identity.audience)
-            .with_some("SourceIdentity", vouched.identity.source_identity.as_deref())
-            .with_some("PackedPolicySize", packed);
-        let evidence = context::evidence(cluster, &seen, groups)?;
-        Ok(Answered { output, evidence: Some(evidence) })
-    }
+/// Evaluates the role's trust policy, issues the session and adds it to `output`.
+async fn issue_session(
+    cx: &Context,
+    input: &Fields,
+    output: Fields,
+    assertion: &Vouched<'_>,
+    session_name: &str,
+    account: AccountId,
+    groups: &[GroupId],
+) -> Result<Fields, ApiError> {
+    let packed_size = sts::packed_size(input)?;
+    // Verifying the assertion may have taken a while, so load the view again. The first one has
+    // already satisfied the consistency option.
+    cx.update_options(|options| options.consistency = Consistency::Eventual);
+    let view = cx.view_of(groups).await?;
+    let role_arn = input.text_or_empty("RoleArn");
+    let (policies, policies_found) = sts::session_policies(input, view.account(account)?);
+    let request = AssumeFederated {
+        role_arn: &role_arn,
+        session_name,
+        duration_seconds: sts::duration_seconds(input),
+        policies,
+        context: cx.condition_keys(cx.endpoint_region()),
+    };
+    let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
+    let assumed =
+        assume_federated(&view, assertion, &request, cx.now(), &mut entropy, cx.cluster_key())?;
+    policies_found?;
+    let session = &assumed.session;
+    let user = Fields::new()
+        .with("AssumedRoleId", format!("{}:{}", session.role_id, session.name))
+        .with("Arn", &*assumed.arn);
+    Ok(output
+        .with("Credentials", sts::credentials(cx, session, &assumed.token)?)
+        .with("AssumedRoleUser", user)
+        .with("Audience", &*assertion.identity.audience)
+        .with_some("SourceIdentity", assertion.identity.source_identity.as_deref())
+        .with_some("PackedPolicySize", packed_size))
 }

@@ -1,127 +1,97 @@
-//! Codes of MFA devices that calls of STS bring, by either front door.
+//! Verifies MFA codes, and limits how often they can be guessed.
 
 use tidegate_authn::Seed;
+use tidegate_aws_protocol::{Code, Fields};
 use tidegate_model::{
     Command,
     mfa::{MfaDevice, UseMfaCode},
 };
-use tidegate_policy::AccountId;
-use tidegate_service::{Caller, Reason, ServiceError};
+use tidegate_service::Reason;
 
-use crate::context::{Authorized, may, mutate};
-use tidegate_cluster::cluster::Cluster;
+use crate::{
+    context::{Authorized, Context},
+    error::ApiError,
+};
 
-/// Why a code is not taken.
-#[derive(Debug)]
-pub(crate) enum CodeError {
-    /// Wrong ones were tried too often.
-    TooMany,
-    /// Anything else.
-    Refused(ServiceError),
-}
-
-impl From<ServiceError> for CodeError {
-    fn from(e: ServiceError) -> Self {
-        Self::Refused(e)
-    }
-}
-
-impl From<CodeError> for ServiceError {
-    fn from(e: CodeError) -> Self {
-        match e {
-            CodeError::TooMany => {
-                Self::new(Reason::Overloaded, "too many wrong codes of the device were tried")
-            }
-            CodeError::Refused(error) => error,
-        }
-    }
-}
-
-fn internal(e: &dyn core::fmt::Display) -> ServiceError {
-    ServiceError::new(Reason::Internal, e.to_string())
-}
-
-/// AWS says no more, whatever is the matter with the device.
-fn not_own() -> ServiceError {
-    ServiceError::new(
-        Reason::AccessDenied,
+/// AWS does not reveal what is wrong with the device.
+fn unknown_device() -> ApiError {
+    ApiError::new(
+        Code::AccessDenied,
         "MultiFactorAuthentication failed, unable to validate MFA code.  Please verify your MFA serial number is valid and associated with this user.",
     )
 }
 
-fn wrong() -> ServiceError {
+fn wrong_code() -> ApiError {
     let message = "MultiFactorAuthentication failed with invalid MFA one time pass code. ";
-    ServiceError::new(Reason::AccessDenied, message)
+    ApiError::new(Code::AccessDenied, message)
 }
 
-/// A seed of a device, opened for a caller who may use it.
-pub(crate) fn open(
-    _may: Authorized,
-    cluster: &Cluster,
-    account: AccountId,
+/// Decrypts the seed of a device in the caller's account.
+pub(crate) fn open_seed(
+    cx: &Context,
+    _authorized: Authorized,
     arn: &str,
     device: &MfaDevice,
-) -> Result<Seed, ServiceError> {
-    let bytes = cluster.open_secret(account, arn, &device.sealed_seed)?;
-    Seed::new(bytes).map_err(|e| internal(&e))
+) -> Result<Seed, ApiError> {
+    let bytes = cx.open_secret(cx.caller()?.account, arn, &device.sealed_seed)?;
+    Seed::new(bytes).map_err(ApiError::internal)
 }
 
-/// Counts a try at the codes of a device, of a caller who may try.
-pub(crate) fn count(
-    _may: Authorized,
-    cluster: &Cluster,
-    account: AccountId,
-    serial: &str,
-) -> Result<(), CodeError> {
-    let may = cluster.attempts.take(account, serial, cluster.platform.monotonic());
-    may.then_some(()).ok_or(CodeError::TooMany)
+/// Counts an attempt to guess a code, and fails after too many wrong ones.
+pub(crate) fn count_attempt(
+    cx: &Context,
+    _authorized: Authorized,
+    counter: &str,
+) -> Result<(), ApiError> {
+    let is_allowed = cx.limits().attempts.take(cx.caller()?.account, counter, cx.monotonic());
+    is_allowed.then_some(()).ok_or_else(ApiError::throttled)
 }
 
-/// Uses up the code of a device of the caller's own, and says when, in milliseconds since the Unix epoch; `None` where neither a serial
-/// number nor a code is given.
+/// Verifies and consumes the request's `TokenCode`. Returns the time of the verification in
+/// milliseconds since the Unix epoch, or `None` if the request has no code.
 ///
 /// # Errors
-/// `ValidationError` where one of the two is missing; `AccessDenied` where the device is not the caller's, or the code is wrong or was
-/// used; [`CodeError::TooMany`]; and those of a change: a code is good once in the order of the account, at its home.
-pub(crate) async fn use_code(
-    cluster: &Cluster,
-    caller: &Caller,
-    serial: &str,
-    code: &str,
-) -> Result<Option<u64>, CodeError> {
+/// `ValidationError` if the serial number or the code is missing; `AccessDenied` if the device is
+/// not the caller's or the code is wrong or used; `Throttling`; and the errors of a commit, because
+/// the account's Raft group ensures that a code is used once.
+pub(crate) async fn consume(cx: &Context, input: &Fields) -> Result<Option<u64>, ApiError> {
+    let (serial, code) = (input.text_or_empty("SerialNumber"), input.text_or_empty("TokenCode"));
     if serial.is_empty() && code.is_empty() {
         return Ok(None);
     }
     if serial.is_empty() || code.is_empty() {
-        let message = "SerialNumber and TokenCode must be given together.";
-        return Err(ServiceError::new(Reason::ValidationError, message).into());
+        return Err(ApiError::invalid("SerialNumber and TokenCode must be given together."));
     }
-    let view = cluster.views.load();
-    let account = view.account(caller.account)?;
-    let principal = &caller.resolved.principal;
+    let caller = cx.caller()?;
+    let (account, principal) = (&caller.state, &caller.resolved.principal);
     let is_root = principal.arn.ends_with(":root");
-    let own = if is_root { Some("") } else { principal.username.as_deref() };
+    let user = if is_root { Some("") } else { principal.username.as_deref() };
     let (resource, device) = account
-        .mfa_devices_of(own.ok_or_else(not_own)?)
+        .mfa_devices_of(user.ok_or_else(unknown_device)?)
         .find(|(r, _)| account.mfa_serial(r) == serial)
-        .ok_or_else(not_own)?;
-    let mut used = UseMfaCode { name: resource.name.clone(), id: resource.id.clone(), step: 0 };
-    let may = may(cluster, caller, &Command::UseMfaCode(used.clone()))?;
-    count(may, cluster, caller.account, serial)?;
-    let now = cluster.platform.wall().0;
-    let seed = open(may, cluster, caller.account, &account.mfa_arn(resource), device)?;
-    // A code that is used up is no guess: it is refused likewise, but not counted.
+        .ok_or_else(unknown_device)?;
+    let command = |step| {
+        Command::UseMfaCode(UseMfaCode {
+            name: resource.name.clone(),
+            id: resource.id.clone(),
+            step,
+        })
+    };
+    let authorized = cx.authorize_command(&command(0))?;
+    count_attempt(cx, authorized, &serial)?;
+    let now = cx.now().0;
+    let seed = open_seed(cx, authorized, &account.mfa_arn(resource), device)?;
+    // A used code is not a guess: it is rejected in the same way, but not counted.
     let unused = MfaDevice { last_step: 0, ..device.clone() };
-    let step = seed.step_of(code, unused.good_steps(now)).ok_or_else(wrong)?;
-    cluster.attempts.right(caller.account, serial);
+    let step = seed.step_of(&code, unused.good_steps(now)).ok_or_else(wrong_code)?;
+    cx.limits().attempts.right(caller.account, &serial);
     if !device.good_steps(now).contains(&step) {
-        return Err(wrong().into());
+        // Even for a retry: replaying a captured request must not yield another session.
+        return Err(wrong_code());
     }
-    used.step = step;
-    let done = mutate(cluster, caller, String::new(), false, Command::UseMfaCode(used));
-    match Box::pin(done).await {
+    match cx.commit(command(step)).await {
         Ok(_) => Ok(Some(now)),
-        Err(error) if error.reason == Reason::InvalidAuthenticationCode => Err(wrong().into()),
+        Err(error) if error.reason == Reason::InvalidAuthenticationCode => Err(wrong_code()),
         Err(error) => Err(error.into()),
     }
 }

@@ -1,75 +1,93 @@
-//! Sessions, and who is asking.
+//! STS operations for signed requests: sessions and caller identity.
 
+use http::HeaderName;
 use tidegate_authn::Session;
-use tidegate_aws_protocol::{AwsError, Code, Fields};
+use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::AccountState;
-use tidegate_policy::{Arn, UnixMillis, aws_managed};
+use tidegate_policy::{AccountId, Arn, UnixMillis, aws_managed};
+use tidegate_replica::GroupId;
 use tidegate_service::{
-    AssumeRole, GetFederationToken, assume_role as assume, check, check_may_assume,
-    decode_authorization_message, get_federation_token as federate, get_session_token as begin,
+    self as service, AssumeRole, AssumeRoot, GetFederationToken, check_may_assume,
+    decode_authorization_message,
 };
 
-use super::iam::{mfa, shapes};
-use crate::context::{self, Evidence};
-use tidegate_frontend::aws::{
-    call::Call,
-    response::{Answered, Outcome},
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    forward::sessions::issuing_group,
+    ops::{iam::shapes, mfa_codes},
 };
 
-/// Bytes of a session's policies, their ARNs and its tags together, once they are packed.
+/// In a response to `GetCallerIdentity`, the caller token.
+const CALLER_HEADER: HeaderName = HeaderName::from_static("x-tidegate-caller");
+
+/// The maximum packed size of a session's policies, policy ARNs and tags, in bytes.
 const PACKED_MAX: usize = 2_048;
-/// The same before they are packed: a token carries them as they are.
+/// Their maximum size before packing, which is how a session token stores them.
 const UNPACKED_MAX: usize = 2 * PACKED_MAX;
-/// Managed policies of one session.
+/// The maximum number of managed session policies.
 const ARNS_MAX: usize = 10;
 
-/// Parameters that are not served: to pass over one of them would give another session than was asked for.
-const NOT_SERVED: [&str; 2] = ["ProvidedContexts", "MinimumSessionTokenSize"];
+/// Rejected, because ignoring one would issue a different session than the client requested.
+const UNSUPPORTED_PARAMETERS: [&str; 2] = ["ProvidedContexts", "MinimumSessionTokenSize"];
 
-fn check_served(call: &Call<'_>) -> Result<(), AwsError> {
-    let Some(name) = NOT_SERVED.into_iter().find(|n| call.input.get(n).is_some()) else {
+fn reject_unsupported(cx: &Context, input: &Fields) -> Result<(), ApiError> {
+    let Some(name) = UNSUPPORTED_PARAMETERS.into_iter().find(|n| input.get(n).is_some()) else {
         return Ok(());
     };
-    let operation = &call.asked.operation.name;
+    let operation = cx.operation().name;
     let message = format!("The parameter {name} of {operation} is not served here.");
-    Err(AwsError::new(Code::UnsupportedOperation, message))
+    Err(ApiError::new(Code::UnsupportedOperation, message))
 }
 
-/// The policies of a session, inline and managed; managed ones of the account or of AWS.
-fn policies(input: &Fields, account: &AccountState) -> Result<Vec<String>, AwsError> {
-    let mut all: Vec<String> = input.text("Policy").map(ToOwned::to_owned).into_iter().collect();
+/// Returns the inline session policies: AWS's one `Policy`, or gRPC's list of them.
+fn inline_policies(input: &Fields) -> impl Iterator<Item = String> {
+    let listed = match input.extension("Policies") {
+        Some(Value::List(policies)) => policies.as_slice(),
+        _ => &[],
+    };
+    input.get("Policy").into_iter().chain(listed).filter_map(|policy| match policy {
+        Value::Text(document) => Some(document.clone()),
+        _ => None,
+    })
+}
+
+/// Returns the inline and managed session policies of a request.
+fn policies(input: &Fields, account: &AccountState) -> Result<Vec<String>, ApiError> {
+    let mut all: Vec<String> = inline_policies(input).collect();
     for descriptor in input.structures("PolicyArns") {
         let arn = descriptor.text_or_empty("arn");
         let own = account.policy(&arn).and_then(|p| p.versions.get(&p.meta.default_version));
-        // AWS's own are too long for a token, and each node has them.
+        // AWS managed policies are too long for a token, and every node has them.
         let text = own.map(|v| v.document.clone()).or_else(|| {
             let name = account.aws_managed(&arn)?;
             aws_managed::find(&name).map(|p| p.arn.to_string())
         });
         all.push(text.ok_or_else(|| {
             let message = format!("Session policy {arn} does not exist or is not attachable.");
-            AwsError::new(Code::MalformedPolicyDocument, message)
+            ApiError::new(Code::MalformedPolicyDocument, message)
         })?);
     }
     Ok(all)
 }
 
-/// The same, with what is wrong with them apart: whoever may not have the session does not learn which
-/// policies there are.
-pub(in tidegate_frontend::aws) fn policies_later(
+/// Returns the session policies, and separately any error in looking them up. Report that error
+/// only after authorization, so that it does not reveal which policies exist.
+pub(crate) fn session_policies(
     input: &Fields,
     account: &AccountState,
-) -> (Vec<String>, Result<(), AwsError>) {
+) -> (Vec<String>, Result<(), ApiError>) {
     match policies(input, account) {
         Ok(policies) => (policies, Ok(())),
-        Err(refusal) => (Vec::new(), Err(refusal)),
+        Err(error) => (Vec::new(), Err(error)),
     }
 }
 
-/// How much of what a session may carry its policies, ARNs and tags use, in percent. It may be more than 100.
-pub(crate) fn packed_percent<'t>(texts: impl Iterator<Item = &'t str>) -> usize {
+/// Returns the packed size of session policies, ARNs and tags as a percentage of the limit. It can
+/// exceed 100.
+fn packed_percent<'t>(texts: impl Iterator<Item = &'t str>) -> usize {
     let all: Vec<u8> = texts.flat_map(|text| text.bytes().chain([0])).collect();
-    // Nothing is packed that is longer than a token can carry.
+    // Input that does not fit in a token is not worth compressing.
     let size = if all.len() > UNPACKED_MAX {
         all.len()
     } else {
@@ -78,20 +96,20 @@ pub(crate) fn packed_percent<'t>(texts: impl Iterator<Item = &'t str>) -> usize 
     (size * 100).div_ceil(PACKED_MAX)
 }
 
-/// How much of what a session may carry is used, in percent; `None` where it carries nothing.
-pub(in tidegate_frontend::aws) fn packed(input: &Fields) -> Result<Option<i64>, AwsError> {
+/// Returns `PackedPolicySize`, or `None` if the request has no policies or tags.
+pub(crate) fn packed_size(input: &Fields) -> Result<Option<i64>, ApiError> {
     let mut texts: Vec<String> =
         input.structures("PolicyArns").map(|d| d.text_or_empty("arn")).collect();
     if texts.len() > ARNS_MAX {
         let message = format!(
             "The limit of ARNs for the PolicyArns parameter was exceeded. {ARNS_MAX} ARNs can be requested at most in an API request."
         );
-        return Err(AwsError::new(Code::ValidationError, message));
+        return Err(ApiError::new(Code::ValidationError, message));
     }
     for tag in input.structures("Tags") {
         texts.extend(["Key", "Value"].map(|member| tag.text_or_empty(member)));
     }
-    texts.extend(input.text("Policy").map(ToOwned::to_owned));
+    texts.extend(inline_policies(input));
     if texts.is_empty() {
         return Ok(None);
     }
@@ -100,18 +118,21 @@ pub(in tidegate_frontend::aws) fn packed(input: &Fields) -> Result<Option<i64>, 
         let message = format!(
             "Packed policy consumes {percent}% of allotted space, please use smaller policy."
         );
-        return Err(AwsError::new(Code::PackedPolicyTooLarge, message));
+        return Err(ApiError::new(Code::PackedPolicyTooLarge, message));
     }
     Ok(Some(i64::try_from(percent).unwrap_or(100)))
 }
 
-/// A session as answers have it. The door may give a voter's session in its place.
-pub(in tidegate_frontend::aws) fn credentials(
-    cluster: &tidegate_cluster::cluster::Cluster,
+/// Returns the `Credentials` of a session. If only this node would accept them, the pipeline tries
+/// to get a voter's instead.
+pub(crate) fn credentials(
+    cx: &Context,
     session: &Session,
     token: &str,
-) -> Result<Fields, AwsError> {
-    crate::forward::sessions::begun(cluster, session)?;
+) -> Result<Fields, ApiError> {
+    if let Some(group) = issuing_group(cx.cluster()?, session, cx.head().is_forwarded())? {
+        cx.prefer_voter(group);
+    }
     Ok(Fields::new()
         .with("AccessKeyId", &*session.access_key_id)
         .with("SecretAccessKey", session.secret.expose())
@@ -119,128 +140,189 @@ pub(in tidegate_frontend::aws) fn credentials(
         .with("Expiration", UnixMillis(session.expires)))
 }
 
-fn seconds(call: &Call<'_>) -> u32 {
-    let seconds = call.input.integer("DurationSeconds").unwrap_or_default();
-    u32::try_from(seconds).unwrap_or_default()
+/// Returns the requested session duration; 0 selects the default.
+pub(crate) fn duration_seconds(input: &Fields) -> u32 {
+    let duration_seconds = input.integer("DurationSeconds").unwrap_or_default();
+    u32::try_from(duration_seconds).unwrap_or_default()
 }
 
-pub(super) async fn assume_role(call: &Call<'_>) -> Outcome {
-    check_served(call)?;
-    check_may_assume(call.caller)?;
-    let packed = packed(call.input)?;
-    let mfa_at = mfa::authenticated(call).await?;
-    let role_arn = call.text("RoleArn");
-    let groups = call.groups_with(Arn::parse(&role_arn).ok().and_then(|arn| arn.account_id()));
-    let seen = call.view_of(&groups).await?;
-    let caller = context::still(call.cluster, &seen, call.caller)?;
-    let (policies, readable) = policies_later(call.input, seen.account(call.caller.account)?);
+/// Returns the Raft groups that hold the caller's account and `other`.
+fn groups_of(cx: &Context, other: Option<AccountId>) -> Result<Vec<GroupId>, ApiError> {
+    let view = cx.cluster()?.views.load();
+    let mut groups = view.groups_of(cx.caller()?.account);
+    for group in other.iter().flat_map(|account| view.groups_of(*account)) {
+        if !groups.contains(&group) {
+            groups.push(group);
+        }
+    }
+    Ok(groups)
+}
+
+pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    reject_unsupported(cx, input)?;
+    check_may_assume(cx.caller()?)?;
+    let packed_size = packed_size(input)?;
+    let mfa_at = mfa_codes::consume(cx, input).await?;
+    let role_arn = input.text_or_empty("RoleArn");
+    let role_account = Arn::parse(&role_arn).ok().and_then(|arn| arn.account_id());
+    let view = cx.view_of(&groups_of(cx, role_account)?).await?;
+    let caller = cx.revalidate(&view)?;
+    let (policies, policies_found) = session_policies(input, view.account(cx.caller()?.account)?);
     let request = AssumeRole {
         role_arn,
-        session_name: call.text("RoleSessionName"),
-        duration_seconds: seconds(call),
+        session_name: input.text_or_empty("RoleSessionName"),
+        duration_seconds: duration_seconds(input),
         policies,
-        tags: shapes::read_tags(call.input),
-        transitive_tag_keys: call.input.texts("TransitiveTagKeys"),
-        source_identity: call.text("SourceIdentity"),
-        external_id: call.text("ExternalId"),
+        tags: shapes::read_tags(input),
+        transitive_tag_keys: input.texts("TransitiveTagKeys"),
+        source_identity: input.text_or_empty("SourceIdentity"),
+        external_id: input.text_or_empty("ExternalId"),
         mfa_at,
     };
-    let cluster = call.cluster;
-    let mut entropy = |bytes: &mut [u8]| cluster.platform.entropy(bytes);
-    let now = cluster.platform.wall();
-    let assumed = assume(&seen, &caller, &request, now, &mut entropy, &cluster.cluster_key)?;
-    readable?;
+    let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
+    let now = cx.now();
+    let assumed = cx.authorize_with(|| {
+        service::assume_role(&view, &caller, &request, now, &mut entropy, cx.cluster_key())
+    })?;
+    policies_found?;
     let session = &assumed.session;
     let user = Fields::new()
         .with("AssumedRoleId", format!("{}:{}", session.role_id, session.name))
         .with("Arn", &*assumed.arn);
     let output = Fields::new()
-        .with("Credentials", credentials(cluster, session, &assumed.token)?)
+        .with("Credentials", credentials(cx, session, &assumed.token)?)
         .with("AssumedRoleUser", user)
-        .with_some("PackedPolicySize", packed)
+        .with_some("PackedPolicySize", packed_size)
         .with_text("SourceIdentity", &session.attributes.source_identity);
-    call.seen_of(&seen, &groups, output)
+    Ok(output)
 }
 
-pub(super) async fn get_session_token(call: &Call<'_>) -> Outcome {
-    check_served(call)?;
-    let mfa_at = mfa::authenticated(call).await?;
-    let seen = call.view().await?;
-    let caller = context::still(call.cluster, &seen, call.caller)?;
-    let cluster = call.cluster;
-    let mut entropy = |bytes: &mut [u8]| cluster.platform.entropy(bytes);
-    let now = cluster.platform.wall();
-    let key = &cluster.cluster_key;
-    let issued = begin(&seen, &caller, seconds(call), mfa_at, now, &mut entropy, key)?;
-    let fields = credentials(cluster, &issued.session, &issued.token)?;
-    call.seen(&seen, Fields::new().with("Credentials", fields))
+pub(crate) async fn get_session_token(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    reject_unsupported(cx, input)?;
+    let mfa_at = mfa_codes::consume(cx, input).await?;
+    let view = cx.view().await?;
+    let caller = cx.revalidate(&view)?;
+    let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
+    let now = cx.now();
+    let key = cx.cluster_key();
+    let issued = service::get_session_token(
+        &view,
+        &caller,
+        duration_seconds(input),
+        mfa_at,
+        now,
+        &mut entropy,
+        key,
+    )?;
+    let fields = credentials(cx, &issued.session, &issued.token)?;
+    Ok(Fields::new().with("Credentials", fields))
 }
 
-pub(super) async fn get_federation_token(call: &Call<'_>) -> Outcome {
-    check_served(call)?;
-    let packed = packed(call.input)?;
-    let seen = call.view().await?;
-    let caller = context::still(call.cluster, &seen, call.caller)?;
-    let (policies, readable) = policies_later(call.input, seen.account(call.caller.account)?);
+pub(crate) async fn get_federation_token(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    reject_unsupported(cx, input)?;
+    let packed_size = packed_size(input)?;
+    let view = cx.view().await?;
+    let caller = cx.revalidate(&view)?;
+    let (policies, policies_found) = session_policies(input, view.account(cx.caller()?.account)?);
     let request = GetFederationToken {
-        name: call.text("Name"),
-        duration_seconds: seconds(call),
+        name: input.text_or_empty("Name"),
+        duration_seconds: duration_seconds(input),
         policies,
-        tags: shapes::read_tags(call.input),
+        tags: shapes::read_tags(input),
     };
-    let cluster = call.cluster;
-    let mut entropy = |bytes: &mut [u8]| cluster.platform.entropy(bytes);
-    let now = cluster.platform.wall();
-    let issued = federate(&seen, &caller, &request, now, &mut entropy, &cluster.cluster_key)?;
-    readable?;
-    let (account, name) = (call.caller.account, &request.name);
-    let partition = call.caller.state.partition();
+    let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
+    let now = cx.now();
+    let issued = cx.authorize_with(|| {
+        service::get_federation_token(&view, &caller, &request, now, &mut entropy, cx.cluster_key())
+    })?;
+    policies_found?;
+    let (account, name) = (cx.caller()?.account, &request.name);
+    let partition = cx.caller()?.state.partition();
     let user = Fields::new()
         .with("FederatedUserId", format!("{account}:{name}"))
         .with("Arn", format!("arn:{partition}:sts::{account}:federated-user/{name}"));
     let output = Fields::new()
-        .with("Credentials", credentials(cluster, &issued.session, &issued.token)?)
+        .with("Credentials", credentials(cx, &issued.session, &issued.token)?)
         .with("FederatedUser", user)
-        .with_some("PackedPolicySize", packed);
-    call.seen(&seen, output)
+        .with_some("PackedPolicySize", packed_size);
+    Ok(output)
 }
 
-/// Reads what a refusal of this account's said to whoever may read it.
-pub(super) async fn decode_message(call: &Call<'_>) -> Outcome {
-    let seen = call.view().await?;
-    let caller = context::still(call.cluster, &seen, call.caller)?;
-    check(&caller, "sts:DecodeAuthorizationMessage", "*")?;
-    let (key, encoded) = (&call.cluster.cluster_key, call.text("EncodedMessage"));
-    let message = decode_authorization_message(key, call.caller.account, &encoded);
+/// Decodes the details of an authorization failure in the caller's account.
+pub(crate) async fn decode_message(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    cx.read(ResourceRef::Account).await?;
+    let (key, encoded) = (cx.cluster_key(), input.text_or_empty("EncodedMessage"));
+    let message = decode_authorization_message(key, cx.caller()?.account, &encoded);
     let message = message.map_err(|_| {
         let message =
             "The encoded message is not valid: this cluster did not make it for this account.";
-        AwsError::new(Code::InvalidAuthorizationMessage, message)
+        ApiError::new(Code::InvalidAuthorizationMessage, message)
     })?;
-    call.seen(&seen, Fields::new().with("DecodedMessage", message))
+    Ok(Fields::new().with("DecodedMessage", message))
 }
 
-/// Needs no permission, as with AWS.
-pub(super) async fn get_caller_identity(call: &Call<'_>) -> Outcome {
-    let principal = &call.caller.resolved.principal;
-    let output = Fields::new()
+pub(crate) async fn get_access_key_info(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let id = input.text_or_empty("AccessKeyId");
+    let (view, _) = cx.read(ResourceRef::Account).await?;
+    let account = view.directory.account_of_key(&id).ok_or_else(|| {
+        ApiError::new(Code::ValidationError, format!("Invalid AccessKeyId: {id}"))
+    })?;
+    Ok(Fields::new().with("Account", account.to_string()))
+}
+
+/// Parses an account id or the ARN of a root user.
+fn target(text: &str) -> Option<AccountId> {
+    if !text.starts_with("arn:") {
+        return text.parse().ok();
+    }
+    let arn = Arn::parse(text).ok()?;
+    let is_root = arn.service() == "iam" && arn.region().is_empty() && arn.resource() == "root";
+    arn.account_id().filter(|_| is_root)
+}
+
+pub(crate) async fn assume_root(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let principal = input.text_or_empty("TargetPrincipal");
+    let target = target(&principal).ok_or_else(|| {
+        let message = format!("The target {principal} is no account and no root user.");
+        ApiError::new(Code::ValidationError, message)
+    })?;
+    let task = match input.get("TaskPolicyArn") {
+        Some(Value::Structure(fields)) => fields.text_or_empty("arn"),
+        _ => String::new(),
+    };
+    let view = cx.view().await?;
+    let caller = cx.revalidate(&view)?;
+    let request =
+        AssumeRoot { target, task_policy: task, duration_seconds: duration_seconds(input) };
+    let mut entropy = |bytes: &mut [u8]| cx.fill_random(bytes);
+    let now = cx.now();
+    let assumed = cx.authorize_with(|| {
+        service::assume_root(&view, &caller, &request, now, &mut entropy, cx.cluster_key())
+    })?;
+    let issued = credentials(cx, &assumed.session, &assumed.token)?;
+    let source = &assumed.session.attributes.source_identity;
+    let output = Fields::new().with("Credentials", issued).with_text("SourceIdentity", source);
+    Ok(output)
+}
+
+/// Returns the caller's sealed identity, which services pass on in authorization requests; `None`
+/// if it is too large.
+pub(crate) fn caller_token(cx: &Context) -> Result<Option<String>, ApiError> {
+    let mut nonce = [0; 12];
+    cx.fill_random(&mut nonce);
+    Ok(service::show(&cx.caller()?.reference, cx.cluster_key(), nonce))
+}
+
+/// Needs no permission, as in AWS.
+pub(crate) async fn get_caller_identity(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
+    cx.view().await?;
+    if let Some(token) = caller_token(cx)? {
+        cx.set_header(CALLER_HEADER, &token);
+    }
+    let caller = cx.caller()?;
+    let principal = &caller.resolved.principal;
+    Ok(Fields::new()
         .with("UserId", &*principal.user_id)
-        .with("Account", call.caller.account.to_string())
-        .with("Arn", &*principal.arn);
-    let Answered { output, evidence } = call.seen(&call.view().await?, output)?;
-    let caller = context::shown(call.cluster, call.caller);
-    let evidence = evidence.map(|evidence| Evidence { caller, ..evidence });
-    Ok(Answered { output, evidence })
-}
-
-pub(super) async fn get_access_key_info(call: &Call<'_>) -> Outcome {
-    let id = call.text("AccessKeyId");
-    let seen = call.view().await?;
-    let caller = context::still(call.cluster, &seen, call.caller)?;
-    check(&caller, "sts:GetAccessKeyInfo", "*")?;
-    let account = seen.directory.account_of_key(&id).ok_or_else(|| {
-        AwsError::new(Code::ValidationError, format!("Invalid AccessKeyId: {id}"))
-    })?;
-    let output = Fields::new().with("Account", account.to_string());
-    Ok(Answered { output, evidence: None })
+        .with("Account", caller.account.to_string())
+        .with("Arn", &*principal.arn))
 }

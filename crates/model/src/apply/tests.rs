@@ -13,9 +13,13 @@ mod version;
 use proptest::prelude::*;
 
 use super::*;
-use crate::command::{
-    Attach, CallerRef, CreateAccessKey, CreateGroup, CreatePolicy, CreatePolicyVersion, CreateRole,
-    CreateUser, Delete, InitAccount, Membership, OutcomeResult, PutInline, UpdateUser,
+use crate::{
+    EntityKind, ObjectKind,
+    command::{
+        Attach, CallerRef, CreateAccessKey, CreateGroup, CreatePolicy, CreatePolicyVersion,
+        CreateRole, CreateUser, Delete, InitAccount, Membership, OutcomeResult, PutInline,
+        UpdateUser,
+    },
 };
 
 pub(super) const ACCOUNT: u64 = 123_456_789_012;

@@ -225,9 +225,7 @@ fn update_group(account: &AccountState, c: &UpdateGroup) -> Vec<Need> {
 fn delete(account: &AccountState, c: &Delete) -> Option<Need> {
     Some(match c.kind()? {
         ObjectKind::Policy => iam("DeletePolicy", Subject::named(account, &c.name)),
-        ObjectKind::Entity(EntityKind::Role) => {
-            iam("DeleteRole", Subject::role(account, &c.name)).with_own_boundary()
-        }
+        ObjectKind::Entity(EntityKind::Role) => iam("DeleteRole", Subject::role(account, &c.name)),
         ObjectKind::Entity(kind) => {
             iam(&format!("Delete{}", word(kind)), Subject::entity(account, kind, &c.name))
         }
@@ -236,7 +234,7 @@ fn delete(account: &AccountState, c: &Delete) -> Option<Need> {
 }
 
 fn update_role(account: &AccountState, c: &UpdateRole) -> Vec<Need> {
-    let need = |action| iam(action, Subject::role(account, &c.name)).with_own_boundary();
+    let need = |action| iam(action, Subject::role(account, &c.name));
     if c.description_alone {
         return vec![need("UpdateRoleDescription")];
     }
@@ -257,7 +255,7 @@ fn boundary(account: &AccountState, kind: EntityKind, c: &PutBoundary) -> Need {
     let subject = Subject::entity(account, kind, &c.name);
     let action = |verb: &str| format!("{verb}{}PermissionsBoundary", word(kind));
     if c.arn.is_empty() {
-        return iam(&action("Delete"), subject).with_own_boundary();
+        return iam(&action("Delete"), subject);
     }
     iam(&action("Put"), subject).with("iam:PermissionsBoundary", c.arn.as_str())
 }
@@ -265,14 +263,12 @@ fn boundary(account: &AccountState, kind: EntityKind, c: &PutBoundary) -> Need {
 fn attach(account: &AccountState, kind: EntityKind, c: &Attach) -> Need {
     let verb = if c.attached { "Attach" } else { "Detach" };
     iam(&format!("{verb}{}Policy", word(kind)), Subject::entity(account, kind, &c.name))
-        .with_own_boundary()
         .with(POLICY_ARN, c.arn.as_str())
 }
 
 fn inline(account: &AccountState, kind: EntityKind, c: &PutInline) -> Need {
     let verb = if c.document.is_empty() { "Delete" } else { "Put" };
     iam(&format!("{verb}{}Policy", word(kind)), Subject::entity(account, kind, &c.name))
-        .with_own_boundary()
 }
 
 fn lift(quarantine: &Quarantine) -> Need {

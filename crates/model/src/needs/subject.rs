@@ -139,6 +139,27 @@ impl Subject {
         }
     }
 
+    /// Like [`Self::named`], and also finds instance profiles, identity providers, MFA devices,
+    /// server certificates and instances.
+    pub fn by_arn(account: &AccountState, arn: &str) -> Self {
+        const KINDS: [ResourceKind; 6] = [
+            ResourceKind::InstanceProfile,
+            ResourceKind::OidcProvider,
+            ResourceKind::SamlProvider,
+            ResourceKind::MfaDevice,
+            ResourceKind::ServerCertificate,
+            ResourceKind::Instance,
+        ];
+        let find = |kind| {
+            // The name of an OIDC provider is a URL, and may contain slashes.
+            let is_url = kind == ResourceKind::OidcProvider;
+            let (_, name) = if is_url { arn.split_once('/') } else { arn.rsplit_once('/') }?;
+            let found = Self::found(account, kind, &account.resource(kind, name)?.value);
+            (found.arn == arn).then_some(found)
+        };
+        KINDS.into_iter().find_map(find).unwrap_or_else(|| Self::named(account, arn))
+    }
+
     /// An instance profile, identity provider, MFA device, certificate and the like by name, without
     /// regard to case. What belongs to a user is checked on the user, and a setting on `*`.
     pub fn resource(account: &AccountState, kind: ResourceKind, name: &str) -> Self {

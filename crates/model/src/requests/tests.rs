@@ -70,3 +70,15 @@ fn rows_bring_everything_back() {
     }
     assert_eq!(again, requests);
 }
+
+#[test]
+fn refreshing_a_role_session_keeps_the_fingerprint() {
+    let of = |session: &str, access_key: &str, expires| {
+        let (session, access_key) = (session.to_owned(), access_key.to_owned());
+        let kind = caller_kind::SESSION;
+        let caller = CallerRef { kind, access_key, session, expires, ..CallerRef::default() };
+        fingerprint(&Envelope { caller: Some(caller), ..Envelope::default() })
+    };
+    assert_eq!(of("deploy", "ASIA1", 1), of("deploy", "ASIA2", 2));
+    assert_ne!(of("deploy", "ASIA1", 1), of("other", "ASIA1", 1));
+}

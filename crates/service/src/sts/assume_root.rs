@@ -67,17 +67,17 @@ fn trust(manager: &AccountState) -> Option<Arc<CompiledPolicy>> {
 fn member<'v>(
     view: &'v View,
     caller: &Caller,
-    request: &AssumeRoot,
+    target: AccountId,
     task: &str,
 ) -> Result<&'v Arc<AccountState>, String> {
     let manager = view.directory.cluster().map(|c| c.operator);
     if manager != Some(caller.account.as_u64()) {
         return Err("the account is not the management account of the organization".to_owned());
     }
-    if request.target == caller.account {
+    if target == caller.account {
         return Err("the target is the management account itself".to_owned());
     }
-    let member = view.account(request.target).map_err(|_| "it is no member account".to_owned())?;
+    let member = view.account(target).map_err(|_| "it is no member account".to_owned())?;
     let features = view.directory.features();
     let enabled = if SESSION_TASKS.contains(&task) {
         features.root_sessions
@@ -87,16 +87,38 @@ fn member<'v>(
     if enabled { Ok(member) } else { Err("the feature of the task is not enabled".to_owned()) }
 }
 
+/// Returns the member account if `principal`, of the caller's account, can assume its root user
+/// `arn` for `task`, provided that its policies allow it.
+pub(crate) fn check_root_target<'v>(
+    view: &'v View,
+    caller: &Caller,
+    principal: &tidegate_policy::Principal,
+    target: AccountId,
+    arn: &str,
+    task: &str,
+) -> Result<&'v Arc<AccountState>, ServiceError> {
+    member(view, caller, target, task).map_err(|why| {
+        let who = &principal.arn;
+        let message = format!(
+            "User: {who} is not authorized to perform: sts:AssumeRoot on resource: {arn} because {why}"
+        );
+        ServiceError::new(Reason::AccessDenied, message)
+    })
+}
+
 /// Refuses unless the caller's own policies let it be the root user of the target.
 fn check_allowed(caller: &Caller, request: &AssumeRoot, arn: &str) -> Result<(), ServiceError> {
     let action = Action::parse("sts:AssumeRoot").map_err(|e| invalid(e.to_string()))?;
     let context = caller.context.clone().with("sts:TaskPolicyArn", request.task_policy.as_str());
+    let limit = tidegate_policy::WorkLimit::new(crate::authenticate::ENFORCEMENT_STEPS);
     let asked = Request {
+        budget: limit.budget(),
         organization: caller.organization.as_deref(),
         ..Request::new(&caller.resolved.principal, &action, arn, &context)
     };
     let set = PolicySet { resource: trust(&caller.state), ..caller.resolved.policies.clone() };
     let decision = authorize(&set, &asked);
+    limit.budget().check()?;
     match decision.denied_sentence(&asked) {
         Some(sentence) => Err(ServiceError::new(Reason::AccessDenied, sentence)
             .denying(Denial::new(&asked, &decision))),
@@ -142,13 +164,7 @@ pub fn assume_root(
     check_standing(view, &caller.state, &caller.reference, &caller.resolved, now)?;
     // Before anybody learns which accounts there are.
     check_allowed(caller, request, &arn)?;
-    let member = member(view, caller, request, &task).map_err(|why| {
-        let who = &caller.resolved.principal.arn;
-        let message = format!(
-            "User: {who} is not authorized to perform: sts:AssumeRoot on resource: {arn} because {why}"
-        );
-        ServiceError::new(Reason::AccessDenied, message)
-    })?;
+    let member = check_root_target(view, caller, &caller.resolved.principal, request.target, &arn, &task)?;
     let own = Subject::caller(&caller.reference, &caller.resolved);
     let root = Subject {
         account: request.target.as_u64(),

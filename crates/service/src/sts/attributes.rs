@@ -99,7 +99,7 @@ fn source_identity(caller: &CallerRef, asked: &str) -> Result<String, ServiceErr
 }
 
 /// What a new session of a role knows of how it is made.
-pub(super) fn attributes(
+pub(crate) fn attributes(
     caller: &CallerRef,
     asked: &[Tag],
     transitive: &[String],

@@ -9,6 +9,7 @@ use tidegate_model::{
 use tidegate_policy::{AccountId, Value};
 use tidegate_replica::{Dot, GroupId, Origin, Record, Stamp};
 
+mod decisions;
 mod denied;
 mod predecessor;
 mod remaining;

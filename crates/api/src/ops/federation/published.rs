@@ -1,30 +1,30 @@
-//! What everybody may read of an account that vouches for its principals: who it is as an issuer, and the keys that it signs with.
+//! The public `OpenID` Connect discovery document and key set of an account that issues tokens.
 
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use http::{HeaderValue, Method, Response, StatusCode, header};
 use http_body_util::Full;
 use serde_json::{Value, json};
 use tidegate_authn::{JwsAlgorithm, SIGNING_ALGORITHMS};
 use tidegate_model::federation::Outbound;
 use tidegate_policy::AccountId;
 
-use tidegate_cluster::cluster::Cluster;
+use crate::state::Api;
 
-/// What stands before the account in an issuer's path.
-const FOLDER: &str = "oidc";
+/// The path segment that precedes the account in an issuer URL.
+const PATH_PREFIX: &str = "oidc";
 
-/// The issuer that an account becomes below a URL.
-pub(super) fn issuer(base: &str, account: AccountId) -> String {
-    format!("{base}/{FOLDER}/{account}")
+/// Returns an account's issuer URL.
+pub(crate) fn issuer(base: &str, account: AccountId) -> String {
+    format!("{base}/{PATH_PREFIX}/{account}")
 }
 
-/// The account and the document that a path asks for. What stands before them is whatever a proxy in front of the node left there.
-fn wanted(path: &str) -> Option<(AccountId, &str)> {
+/// Returns the account and the document name in a path. Any prefix that a proxy added is ignored.
+fn parse_path(path: &str) -> Option<(AccountId, &str)> {
     let mut parts = path.rsplit('/');
     let document = parts.next()?;
     let well_known = parts.next()? == ".well-known";
     let account = parts.next()?.parse().ok()?;
-    (well_known && parts.next()? == FOLDER).then_some((account, document))
+    (well_known && parts.next()? == PATH_PREFIX).then_some((account, document))
 }
 
 fn discovery(outbound: &Outbound) -> Value {
@@ -43,17 +43,14 @@ fn keys(outbound: &Outbound) -> Value {
     json!({ "keys": keys.collect::<Vec<_>>() })
 }
 
-/// The answer to a request for a document that is published; `None` where it asks for something else.
-pub(in tidegate_frontend::aws) fn published<B>(
-    cluster: &Cluster,
-    request: &Request<B>,
-) -> Option<Response<Full<Bytes>>> {
-    if request.method() != Method::GET {
+/// Serves a public document, or returns `None` if the request is for something else.
+pub fn published(api: &Api, method: &Method, path: &str) -> Option<Response<Full<Bytes>>> {
+    if method != Method::GET {
         return None;
     }
-    let (account, document) = wanted(request.uri().path())?;
-    let view = cluster.views.load();
-    // Keys stay published while no new tokens are given out: those that were are still to be verified.
+    let (account, document) = parse_path(path)?;
+    let view = api.cluster.views.load();
+    // Keys stay published after the feature is disabled, so that issued tokens can be verified.
     let outbound = view.account(account).ok().and_then(|state| state.outbound());
     let (status, body) = match (outbound, document) {
         (Some(outbound), "openid-configuration") => (StatusCode::OK, discovery(outbound)),
@@ -80,7 +77,7 @@ mod tests {
         for path in
             ["", "/x", "/a/b"].map(|p| format!("{p}/oidc/000000000007/.well-known/jwks.json"))
         {
-            assert_eq!(wanted(&path), Some((account, "jwks.json")), "{path}");
+            assert_eq!(parse_path(&path), Some((account, "jwks.json")), "{path}");
         }
         for path in [
             "/",
@@ -90,7 +87,7 @@ mod tests {
             "/oidc/000000000007/jwks.json",
             "/other/000000000007/.well-known/jwks.json",
         ] {
-            assert_eq!(wanted(path), None, "{path}");
+            assert_eq!(parse_path(path), None, "{path}");
         }
     }
 }

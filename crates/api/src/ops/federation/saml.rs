@@ -1,4 +1,4 @@
-//! `AssumeRoleWithSAML`: sessions on the word of a provider of SAML assertions.
+//! `AssumeRoleWithSAML`: exchanges a SAML assertion for a session.
 
 use tidegate_authn::{SamlExpected, SamlMetadata, saml_recipients, verify_saml};
 use tidegate_aws_protocol::{AwsError, Code, Fields};
@@ -8,19 +8,20 @@ use tidegate_model::{
 };
 use tidegate_service::Vouched;
 
-use super::{Stranger, account_of, invalid_token};
-use tidegate_frontend::aws::response::Outcome;
+use super::{account_of, identify, invalid_token, issue_session, view_of_account};
+use crate::{context::Context, error::ApiError};
 
 const SAML: ResourceKind = ResourceKind::SamlProvider;
 const ACTION: &str = "sts:AssumeRoleWithSAML";
 
-pub(super) async fn assume_role(call: &Stranger<'_>) -> Outcome {
-    let (role_arn, provider_arn) = (call.text("RoleArn"), call.text("PrincipalArn"));
+pub(crate) async fn assume_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let (role_arn, provider_arn) =
+        (input.text_or_empty("RoleArn"), input.text_or_empty("PrincipalArn"));
     let account = account_of(&provider_arn)?;
     account_of(&role_arn)?;
-    let (seen, groups) = call.view(account).await?;
+    let (view, groups) = view_of_account(cx, account).await?;
     let unknown = || invalid_token("Specified provider doesn't exist");
-    let state = seen.account(account).map_err(|_| unknown())?;
+    let state = view.account(account).map_err(|_| unknown())?;
     let prefix = SAML.arn(state, "", "");
     let found = provider_arn.strip_prefix(&prefix).and_then(|name| state.resource(SAML, name));
     let found = found.filter(|r| provider_arn.ends_with(&r.value.name)).ok_or_else(unknown)?;
@@ -28,30 +29,28 @@ pub(super) async fn assume_role(call: &Stranger<'_>) -> Outcome {
         Some(Body::SamlProvider(provider)) => provider.clone(),
         _ => SamlProvider::default(),
     };
-    let now = call.now();
+    let now = cx.now();
     if now.0 >= provider.valid_until {
         let message = "The metadata of the provider has expired";
-        return Err(AwsError::new(Code::ExpiredTokenException, message));
+        return Err(ApiError::new(Code::ExpiredTokenException, message));
     }
-    let (assertion, number) = (call.text("SAMLAssertion"), account.to_string());
-    let recipients =
-        saml_recipients(&call.cluster.config.federation.saml_recipients, state.partition());
+    let (assertion, number) = (input.text_or_empty("SAMLAssertion"), account.to_string());
+    let recipients = saml_recipients(&cx.config().federation.saml_recipients, state.partition());
     let name = found.value.name.clone();
-    let read = move || {
+    let verify = move || {
         let metadata = SamlMetadata::parse(&provider.metadata)?;
         let expected = SamlExpected { recipients: &recipients, account: &number, provider: &name };
         verify_saml(&assertion, &metadata, &expected, now)
     };
-    let throttled = || AwsError::new(Code::Throttling, "Rate exceeded");
-    let response =
-        call.cluster.heavy.strangers.read(call.address, read).await.ok_or_else(throttled)??;
+    let verified = cx.limits().parsers.read(cx.head().source.address, verify).await;
+    let response = verified.ok_or_else(ApiError::throttled)?.map_err(AwsError::from)?;
     let (qualifier, subject) = (&response.name_qualifier, &response.identity.subject);
-    call.vouch(account, "SAMLUser", qualifier, &format!("{qualifier}:{subject}"), subject)?;
+    identify(cx, account, "SAMLUser", qualifier, &format!("{qualifier}:{subject}"), subject)?;
     if !response.offers(&role_arn, &provider_arn) {
         let message = format!("Not authorized to perform {ACTION}");
-        return Err(AwsError::new(Code::AccessDenied, message));
+        return Err(ApiError::new(Code::AccessDenied, message));
     }
-    let vouched = Vouched {
+    let claims = Vouched {
         action: ACTION,
         provider: &provider_arn,
         identity: &response.identity,
@@ -64,5 +63,5 @@ pub(super) async fn assume_role(call: &Stranger<'_>) -> Outcome {
         .with_text("SubjectType", &response.subject_type)
         .with("Issuer", &*response.identity.issuer)
         .with("NameQualifier", &*response.name_qualifier);
-    call.assume(output, &vouched, &response.session_name, account, &groups).await
+    issue_session(cx, input, output, &claims, &response.session_name, account, &groups).await
 }

@@ -1,66 +1,7 @@
-//! The account as a whole.
+//! Account-wide settings.
 
-use tidegate_aws_protocol::{Fields, Value};
-use tidegate_model::{self as model, Quota};
-
-use super::settings;
-use crate::context::Subject;
-use tidegate_frontend::aws::{call::Call, response::Outcome};
-
-/// Entries of the summary that the operator can raise.
-const ADJUSTABLE: [(&str, Quota); 10] = [
-    ("UsersQuota", Quota::USERS),
-    ("GroupsQuota", Quota::GROUPS),
-    ("RolesQuota", Quota::ROLES),
-    ("PoliciesQuota", Quota::POLICIES),
-    ("InstanceProfilesQuota", Quota::INSTANCE_PROFILES),
-    ("ServerCertificatesQuota", Quota::SERVER_CERTIFICATES),
-    ("AttachedPoliciesPerUserQuota", Quota::POLICIES_PER_USER),
-    ("AttachedPoliciesPerGroupQuota", Quota::POLICIES_PER_GROUP),
-    ("AttachedPoliciesPerRoleQuota", Quota::POLICIES_PER_ROLE),
-    ("AssumeRolePolicySizeQuota", Quota::TRUST_POLICY),
-];
-
-/// Entries of the summary that are the same for every account.
-const FIXED: [(&str, usize); 9] = [
-    ("UserPolicySizeQuota", model::USER_INLINE_MAX),
-    ("GroupPolicySizeQuota", model::GROUP_INLINE_MAX),
-    ("GroupsPerUserQuota", model::GROUPS_PER_USER_MAX),
-    ("SigningCertificatesPerUserQuota", model::SIGNING_CERTIFICATES_MAX),
-    ("AccessKeysPerUserQuota", model::ACCESS_KEYS_MAX),
-    ("PolicySizeQuota", model::MANAGED_POLICY_MAX),
-    ("PolicyVersionsInUseQuota", 10_000),
-    ("VersionsPerPolicyQuota", model::VERSIONS_MAX),
-    ("RolePolicySizeQuota", model::ROLE_INLINE_MAX),
-];
-
-pub(super) async fn summary(call: &Call<'_>) -> Outcome {
-    let (seen, account) = call.read(Subject::Account).await?;
-    let of = |kind| account.resources(kind).count();
-    let providers = of(model::ResourceKind::OidcProvider) + of(model::ResourceKind::SamlProvider);
-    let counted = [
-        ("AccountPasswordPresent", usize::from(account.password("").is_some())),
-        ("Users", account.users().count()),
-        ("Groups", account.groups().count()),
-        ("Roles", account.roles().count()),
-        ("Policies", account.policies().count()),
-        ("PolicyVersionsInUse", account.policies().map(|p| p.versions.len()).sum()),
-        ("AccountAccessKeysPresent", usize::from(account.access_keys("").next().is_some())),
-        ("ServerCertificates", of(model::ResourceKind::ServerCertificate)),
-        (
-            "AccountSigningCertificatesPresent",
-            usize::from(account.held(model::ResourceKind::SigningCertificate, "").next().is_some()),
-        ),
-        ("GlobalEndpointTokenVersion", settings::token_version(&account)),
-        ("MFADevices", of(model::ResourceKind::MfaDevice)),
-        ("MFADevicesInUse", account.mfa_devices().filter(|(_, d)| d.user.is_some()).count()),
-        ("AccountMFAEnabled", usize::from(account.factors("") > 0)),
-        ("InstanceProfiles", of(model::ResourceKind::InstanceProfile)),
-        ("Providers", providers),
-    ];
-    let number = |n: usize| Value::Integer(i64::try_from(n).unwrap_or(i64::MAX));
-    let adjustable = ADJUSTABLE.map(|(name, quota)| (name, account.quota(quota)));
-    let all = counted.into_iter().chain(adjustable).chain(FIXED);
-    let map = all.map(|(name, n)| (name.to_owned(), number(n))).collect();
-    call.seen(&seen, Fields::new().with("SummaryMap", Value::Map(map)))
-}
+pub(crate) mod aliases;
+pub(crate) mod organization;
+pub(crate) mod password_policy;
+pub(crate) mod settings;
+pub(crate) mod summary;

@@ -1,20 +1,23 @@
-//! Entities as AWS's answers have them.
+//! Converts entities to the shapes of the IAM service model.
+//!
+//! Encoding fails if an output has a member that its shape lacks, so a function may only be used
+//! for shapes that have all of the members it can set.
 
 use tidegate_aws_protocol::{Fields, Value};
 use tidegate_model::{AccountState, EntityKind, PolicyState, record, region::LastUses};
 use tidegate_policy::{Arn, UnixMillis, aws_managed, parse_date};
 use tidegate_service::shown_trust;
 
-/// How the boundary of a user or role is named.
+/// The `PermissionsBoundaryType` of every boundary.
 const BOUNDARY_TYPE: &str = "Policy";
 
-/// Tags as a list.
-pub(super) fn tags(tags: &[record::Tag]) -> Value {
+/// Converts tags to a list.
+pub(crate) fn tags(tags: &[record::Tag]) -> Value {
     tags.iter().map(|t| Fields::new().with("Key", &*t.key).with("Value", &*t.value)).collect()
 }
 
-/// Tags of an input.
-pub(in tidegate_frontend::aws) fn read_tags(input: &Fields) -> Vec<record::Tag> {
+/// Returns the `Tags` of an input.
+pub(crate) fn read_tags(input: &Fields) -> Vec<record::Tag> {
     let tag =
         |t: &Fields| record::Tag { key: t.text_or_empty("Key"), value: t.text_or_empty("Value") };
     input.structures("Tags").map(tag).collect()
@@ -31,32 +34,40 @@ fn with_boundary(fields: Fields, arn: &str) -> Fields {
     fields.with_some("PermissionsBoundary", (!arn.is_empty()).then_some(boundary))
 }
 
-/// A user as lists have it.
-pub(super) fn listed_user(account: &AccountState, u: &record::User) -> Fields {
+/// Returns a `User` without its boundary and tags, as list operations do.
+pub(crate) fn user_summary(account: &AccountState, u: &record::User) -> Fields {
+    base_user(account, u).with_some("PasswordLastUsed", last_sign_in(account, &u.name))
+}
+
+/// Returns a user as `UserDetail` has it. Unlike `User`, that shape lacks `PasswordLastUsed`.
+pub(crate) fn user_detail(account: &AccountState, u: &record::User) -> Fields {
+    with_tags(with_boundary(base_user(account, u), &u.boundary), &u.tags)
+}
+
+fn base_user(account: &AccountState, u: &record::User) -> Fields {
     Fields::new()
         .with("Path", &*u.path)
         .with("UserName", &*u.name)
         .with("UserId", &*u.id)
         .with("Arn", account.arn(EntityKind::User, &u.path, &u.name))
         .with("CreateDate", UnixMillis(u.created))
-        .with_some("PasswordLastUsed", signed_in(account, &u.name))
 }
 
-/// The last sign-in of a user; empty name: of the root user.
-pub(super) fn signed_in(account: &AccountState, user: &str) -> Option<UnixMillis> {
+/// Returns the time of a user's last sign-in. An empty name means the root user.
+pub(crate) fn last_sign_in(account: &AccountState, user: &str) -> Option<UnixMillis> {
     account
         .person(user)
         .filter(|person| person.signed_in > 0)
         .map(|person| UnixMillis(person.signed_in))
 }
 
-/// A user with its boundary and tags.
-pub(super) fn user(account: &AccountState, u: &record::User) -> Fields {
-    with_tags(with_boundary(listed_user(account, u), &u.boundary), &u.tags)
+/// Returns a `User` with its boundary and tags.
+pub(crate) fn user(account: &AccountState, u: &record::User) -> Fields {
+    with_tags(with_boundary(user_summary(account, u), &u.boundary), &u.tags)
 }
 
-/// The root user, which AWS shows without a user's name; clients want one, so it is the account's.
-pub(super) fn root(account: &AccountState) -> Fields {
+/// Returns the root user. AWS omits its name, but clients require one, so it gets the account's.
+pub(crate) fn root(account: &AccountState) -> Fields {
     let of = account.account().cloned().unwrap_or_default();
     Fields::new()
         .with("Path", "/")
@@ -66,8 +77,8 @@ pub(super) fn root(account: &AccountState) -> Fields {
         .with("CreateDate", UnixMillis(of.created))
 }
 
-/// A group.
-pub(super) fn group(account: &AccountState, g: &record::Group) -> Fields {
+/// Returns a `Group`.
+pub(crate) fn group(account: &AccountState, g: &record::Group) -> Fields {
     Fields::new()
         .with("Path", &*g.path)
         .with("GroupName", &*g.name)
@@ -76,8 +87,8 @@ pub(super) fn group(account: &AccountState, g: &record::Group) -> Fields {
         .with("CreateDate", UnixMillis(g.created))
 }
 
-/// What a role shows everywhere.
-pub(super) fn bare_role(account: &AccountState, r: &record::Role) -> Fields {
+/// Returns the members that `Role` and `RoleDetail` always have.
+pub(crate) fn base_role(account: &AccountState, r: &record::Role) -> Fields {
     Fields::new()
         .with("Path", &*r.path)
         .with("RoleName", &*r.name)
@@ -87,38 +98,38 @@ pub(super) fn bare_role(account: &AccountState, r: &record::Role) -> Fields {
         .with("AssumeRolePolicyDocument", shown_trust(account, r))
 }
 
-/// A role as lists have it.
-pub(super) fn listed_role(account: &AccountState, r: &record::Role) -> Fields {
-    bare_role(account, r)
+/// Returns a `Role` without its boundary and tags, as list operations do.
+pub(crate) fn role_summary(account: &AccountState, r: &record::Role) -> Fields {
+    base_role(account, r)
         .with_text("Description", &r.description)
         .with("MaxSessionDuration", r.session_seconds_max)
 }
 
-/// A role that was just made: AWS tells no more of it.
-pub(super) fn new_role(account: &AccountState, r: &record::Role) -> Fields {
-    let fields = bare_role(account, r).with_text("Description", &r.description);
+/// Returns a `Role` with the members that AWS's `CreateRole` reports.
+pub(crate) fn new_role(account: &AccountState, r: &record::Role) -> Fields {
+    let fields = base_role(account, r).with_text("Description", &r.description);
     with_tags(with_boundary(fields, &r.boundary), &r.tags)
 }
 
-/// A role with its boundary and tags.
-pub(super) fn role(account: &AccountState, r: &record::Role) -> Fields {
-    role_extras(listed_role(account, r), r)
+/// Returns a `Role` with its boundary and tags.
+pub(crate) fn role(account: &AccountState, r: &record::Role) -> Fields {
+    role_extras(role_summary(account, r), r)
 }
 
-/// Boundary and tags of a role, and an empty last use.
-pub(super) fn role_extras(fields: Fields, r: &record::Role) -> Fields {
+/// Adds a role's boundary and tags, and an empty `RoleLastUsed`.
+pub(crate) fn role_extras(fields: Fields, r: &record::Role) -> Fields {
     with_tags(with_boundary(fields, &r.boundary), &r.tags).with("RoleLastUsed", Fields::new())
 }
 
-/// When a role was used last, as far as this view knows. Empty: never.
-pub(super) fn role_last_used(uses: LastUses<'_>, account: &AccountState, id: &str) -> Fields {
+/// Returns `RoleLastUsed`, which is empty if no use is known.
+pub(crate) fn role_last_used(uses: LastUses<'_>, account: &AccountState, id: &str) -> Fields {
     let used = uses.last_used(account.id().as_u64(), id);
     Fields::new()
         .with_some("LastUsedDate", used.map(|u| UnixMillis(u.minute.saturating_mul(60_000))))
         .with_some("Region", used.map(|u| u.region.as_str()))
 }
 
-/// How often a policy is attached, and how often it is a boundary.
+/// Counts a policy's attachments and its uses as a boundary.
 fn usage(account: &AccountState, arn: &str) -> (u32, u32) {
     let count = |n: usize| u32::try_from(n).unwrap_or(u32::MAX);
     let users = account.users().filter(|u| u.value.boundary == arn).count();
@@ -134,8 +145,8 @@ fn with_usage(fields: Fields, account: &AccountState, arn: &str) -> Fields {
         .with("IsAttachable", true)
 }
 
-/// A customer managed policy as lists have it.
-pub(super) fn listed_policy(account: &AccountState, p: &record::Policy) -> Fields {
+/// Returns a customer managed `Policy` without its description and tags.
+pub(crate) fn policy_summary(account: &AccountState, p: &record::Policy) -> Fields {
     let arn = account.policy_arn(p);
     let fields = Fields::new()
         .with("PolicyName", &*p.name)
@@ -148,16 +159,16 @@ pub(super) fn listed_policy(account: &AccountState, p: &record::Policy) -> Field
     with_usage(fields, account, &arn)
 }
 
-/// A customer managed policy.
-pub(super) fn policy(account: &AccountState, p: &record::Policy) -> Fields {
-    with_tags(listed_policy(account, p).with_text("Description", &p.description), &p.tags)
+/// Returns a customer managed `Policy`.
+pub(crate) fn policy(account: &AccountState, p: &record::Policy) -> Fields {
+    with_tags(policy_summary(account, p).with_text("Description", &p.description), &p.tags)
 }
 
 fn date(text: &str) -> UnixMillis {
     UnixMillis(parse_date(text).and_then(|d| u64::try_from(d).ok()).unwrap_or_default())
 }
 
-/// The unique id of a policy of AWS: made of its ARN, since AWS does not publish it.
+/// Derives the id of an AWS managed policy from its ARN, because AWS does not publish it.
 fn aws_policy_id(arn: &str) -> String {
     let hash = tidegate_authn::payload_hash(arn.as_bytes()).to_uppercase();
     let letter =
@@ -165,8 +176,8 @@ fn aws_policy_id(arn: &str) -> String {
     format!("ANPA{}", hash.chars().take(17).map(letter).collect::<String>())
 }
 
-/// A policy of AWS, as it is called in the account's partition.
-pub(super) fn aws_policy(account: &AccountState, p: &aws_managed::ManagedPolicy) -> Fields {
+/// Returns an AWS managed `Policy`, with its ARN in the account's partition.
+pub(crate) fn aws_policy(account: &AccountState, p: &aws_managed::ManagedPolicy) -> Fields {
     let arn = account.aws_managed_arn(p.arn.as_str());
     let fields = Fields::new()
         .with("PolicyName", &*p.name)
@@ -179,8 +190,8 @@ pub(super) fn aws_policy(account: &AccountState, p: &aws_managed::ManagedPolicy)
     with_usage(fields, account, &arn)
 }
 
-/// A version of a policy, with its document where the answer has it.
-pub(super) fn version(p: &PolicyState, v: &record::PolicyVersion, document: bool) -> Fields {
+/// Returns a `PolicyVersion`, optionally with its document.
+pub(crate) fn version(p: &PolicyState, v: &record::PolicyVersion, document: bool) -> Fields {
     Fields::new()
         .with_some("Document", document.then_some(&*v.document))
         .with("VersionId", format!("v{}", v.number))
@@ -188,8 +199,8 @@ pub(super) fn version(p: &PolicyState, v: &record::PolicyVersion, document: bool
         .with("CreateDate", UnixMillis(v.created))
 }
 
-/// The one version of a policy of AWS that is known here.
-pub(super) fn aws_version(p: &aws_managed::ManagedPolicy, document: bool) -> Fields {
+/// Returns the only known version of an AWS managed policy.
+pub(crate) fn aws_version(p: &aws_managed::ManagedPolicy, document: bool) -> Fields {
     Fields::new()
         .with_some("Document", document.then_some(&*p.document))
         .with("VersionId", &*p.default_version)
@@ -197,21 +208,21 @@ pub(super) fn aws_version(p: &aws_managed::ManagedPolicy, document: bool) -> Fie
         .with("CreateDate", date(&p.update_date))
 }
 
-/// An attached policy.
-pub(super) fn attached(arn: &str) -> Fields {
+/// Returns an `AttachedPolicy`.
+pub(crate) fn attached(arn: &str) -> Fields {
     let name = arn.rsplit('/').next().unwrap_or_default();
     Fields::new().with("PolicyName", name).with("PolicyArn", arn)
 }
 
-/// The path of a managed policy: what stands in its ARN before the name.
-pub(super) fn policy_path(arn: &str) -> String {
+/// Returns the path in a managed policy's ARN.
+pub(crate) fn policy_path(arn: &str) -> String {
     let resource = Arn::parse(arn).map(|a| a.resource().to_owned()).unwrap_or_default();
     let path = resource.strip_prefix("policy").unwrap_or_default();
     path.rsplit_once('/').map_or_else(|| "/".to_owned(), |(folder, _)| format!("{folder}/"))
 }
 
-/// An access key without its secret.
-pub(super) fn access_key(account: &AccountState, k: &record::AccessKey) -> Fields {
+/// Returns an access key without its secret.
+pub(crate) fn access_key(account: &AccountState, k: &record::AccessKey) -> Fields {
     let user = account.user(&k.user).map_or_else(|| k.user.clone(), |u| u.value.name.clone());
     Fields::new()
         .with("UserName", user)
@@ -220,8 +231,8 @@ pub(super) fn access_key(account: &AccountState, k: &record::AccessKey) -> Field
         .with_some("CreateDate", (k.created != 0).then_some(UnixMillis(k.created)))
 }
 
-/// Tags by their keys, for a page of them.
-pub(super) fn paged_tags(tags: &[record::Tag]) -> impl Iterator<Item = (String, Value)> {
+/// Returns tags sorted by key, for pagination.
+pub(crate) fn paged_tags(tags: &[record::Tag]) -> impl Iterator<Item = (String, Value)> {
     let mut sorted: Vec<&record::Tag> = tags.iter().collect();
     sorted.sort_by(|a, b| a.key.cmp(&b.key));
     sorted.into_iter().map(|t| {

@@ -1,16 +1,21 @@
-//! Tags: put on, taken off, listed.
+//! Tagging, untagging and listing the tags of every taggable resource.
 
-use tidegate_aws_protocol::{AwsError, Code};
-use tidegate_model::{Command, ResourceKind, resource::ChangeTags};
+use tidegate_aws_protocol::{Code, Fields};
+use tidegate_model::{Command, EntityKind, ObjectKind, ResourceKind, resource::ChangeTags};
 
-use super::{mfa, policies, providers, shapes};
-use crate::context::Subject;
-use tidegate_frontend::aws::{
-    call::{Call, no_such},
-    response::Outcome,
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::iam::{
+        credentials::mfa,
+        identities::providers,
+        policies::managed,
+        shapes,
+        support::{commit, no_such, not_found, page, user_or_caller},
+    },
 };
 
-/// What has tags.
+/// The kinds of objects that have tags.
 #[derive(Clone, Copy)]
 enum Tagged {
     User,
@@ -20,78 +25,83 @@ enum Tagged {
 }
 
 impl Tagged {
-    /// The number under which commands know it.
-    fn number(self) -> u32 {
+    fn kind(self) -> ObjectKind {
         match self {
-            Self::User => 1,
-            Self::Role => 3,
-            Self::Policy => 4,
-            Self::Resource(kind) => 100 + kind as u32,
+            Self::User => EntityKind::User.into(),
+            Self::Role => EntityKind::Role.into(),
+            Self::Policy => ObjectKind::Policy,
+            Self::Resource(kind) => kind.into(),
         }
     }
 
-    /// The name that a call gives.
-    fn name(self, call: &Call<'_>) -> Result<String, AwsError> {
+    /// Returns the name of the object that the request refers to.
+    fn name(self, cx: &Context, input: &Fields) -> Result<String, ApiError> {
         Ok(match self {
-            Self::User => call.user_name(),
-            Self::Role => call.text("RoleName"),
-            Self::Policy => call.text("PolicyArn"),
-            Self::Resource(ResourceKind::InstanceProfile) => call.text("InstanceProfileName"),
-            Self::Resource(ResourceKind::ServerCertificate) => call.text("ServerCertificateName"),
-            Self::Resource(ResourceKind::MfaDevice) => mfa::name(call)?,
-            Self::Resource(kind) => providers::named(call, kind)?,
+            Self::User => user_or_caller(cx, input)?,
+            Self::Role => input.text_or_empty("RoleName"),
+            Self::Policy => input.text_or_empty("PolicyArn"),
+            Self::Resource(ResourceKind::InstanceProfile) => {
+                input.text_or_empty("InstanceProfileName")
+            }
+            Self::Resource(ResourceKind::ServerCertificate) => {
+                input.text_or_empty("ServerCertificateName")
+            }
+            Self::Resource(ResourceKind::MfaDevice) => mfa::device_name(cx, input)?,
+            Self::Resource(kind) => providers::name_from_arn(cx, input, kind)?,
         })
     }
 }
 
-async fn change(call: &Call<'_>, of: Tagged) -> Outcome {
-    let name = of.name(call)?;
-    let (put, remove) = (shapes::read_tags(call.input), call.input.texts("TagKeys"));
+async fn change(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, ApiError> {
+    let name = target.name(cx, input)?;
+    let (put, remove) = (shapes::read_tags(input), input.texts("TagKeys"));
     if put.is_empty() && remove.is_empty() {
         let message = "At least one tag or tag key is needed.";
-        return Err(AwsError::new(Code::InvalidInput, message));
+        return Err(ApiError::new(Code::InvalidInput, message));
     }
-    call.just(Command::ChangeTags(ChangeTags { kind: of.number(), name, put, remove })).await
+    commit(cx, Command::ChangeTags(ChangeTags::new(target.kind(), name, put, remove))).await
 }
 
-async fn list(call: &Call<'_>, of: Tagged) -> Outcome {
-    let name = of.name(call)?;
-    let subject = match of {
-        Tagged::User => Subject::User(&name),
-        Tagged::Role => Subject::Role(&name),
-        Tagged::Policy => Subject::Arn(&name),
-        Tagged::Resource(kind) => Subject::Resource(kind, &name),
+async fn list(cx: &Context, input: &Fields, target: Tagged) -> Result<Fields, ApiError> {
+    let name = target.name(cx, input)?;
+    let subject = match target {
+        Tagged::User => ResourceRef::User(&name),
+        Tagged::Role => ResourceRef::Role(&name),
+        Tagged::Policy => ResourceRef::Arn(&name),
+        Tagged::Resource(kind) => ResourceRef::Resource(kind, &name),
     };
-    let (seen, account) = call.read(subject).await?;
-    let tags = match of {
+    let (_, account) = cx.read(subject).await?;
+    let tags = match target {
         Tagged::User => {
             account.user(&name).ok_or_else(|| no_such("user", &name))?.value.tags.clone()
         }
         Tagged::Role => {
             account.role(&name).ok_or_else(|| no_such("role", &name))?.value.tags.clone()
         }
-        Tagged::Policy => policies::tags(&account, &name)?,
+        Tagged::Policy => managed::tags(&account, &name)?,
         Tagged::Resource(kind) => {
             let found = account.resource(kind, &name);
-            let missing = || match kind {
-                ResourceKind::MfaDevice => mfa::missing(&call.text("SerialNumber")),
-                _ => providers::missing(kind, &name),
+            let error = || match kind {
+                ResourceKind::MfaDevice => {
+                    mfa::device_not_found(&input.text_or_empty("SerialNumber"))
+                }
+                _ => not_found(kind, &name),
             };
-            found.ok_or_else(missing)?.value.tags.clone()
+            found.ok_or_else(error)?.value.tags.clone()
         }
     };
-    call.seen(&seen, call.page("Tags", shapes::paged_tags(&tags))?)
+    page(cx, input, "Tags", shapes::paged_tags(&tags))
 }
 
-macro_rules! of_each {
-    ($($handler:ident $of:expr => $($name:ident)*;)*) => {
-        $($(pub(super) async fn $name(call: &Call<'_>) -> Outcome {
-            $handler(call, $of).await
+macro_rules! handlers {
+    ($($handler:ident $target:expr => $($name:ident)*;)*) => {
+        $($(pub(crate) async fn $name(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+            $handler(cx, input, $target).await
         })*)*
     };
 }
 
-of_each! {
+handlers! {
     change Tagged::User => user;
     change Tagged::Role => role;
     change Tagged::Policy => policy;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    CallerRef, Command, Rejection,
+    CallerRef, Command, EntityKind, Rejection,
     apply::tests::{ACCOUNT, World, create_user, root},
     command::{CreateAccessKey, Delete, PutInline, ReplyBox, UpdateUser},
     mfa::MFA_STEP_MILLIS,

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::{
-    AccountState, Command,
+    AccountState, Command, EntityKind, ObjectKind,
     apply::tests::{ACCOUNT, TRUST, World, create_user},
     command::{Attach, CreateGroup, CreateRole, Delete, Membership, UpdateUser},
     record::Tag,
@@ -236,7 +236,7 @@ fn a_renamed_group_keeps_its_members_and_policies() {
     assert!(now.group("devs").is_none());
     assert_eq!(now.group("ops").unwrap().value.path, "/a/");
     assert_eq!(now.members_of("ops").map(|u| &**u).collect::<Vec<_>>(), ["ada"]);
-    assert_eq!(now.attached(crate::EntityKind::Group, "ops").count(), 1);
+    assert_eq!(now.attached(EntityKind::Group, "ops").count(), 1);
     world.check_fold();
 }
 

@@ -16,8 +16,8 @@ use crate::{
     needs::{Need, needs},
     record::Tag,
     resource::{
-        ChangeResource, ChangeTags, InstanceProfile, LoginProfile, OidcProvider, Resource,
-        SamlProvider, ServerCertificate, ServiceCredential, UpdateGroup,
+        Body, Change, ChangeResource, ChangeTags, InstanceProfile, LoginProfile, OidcProvider,
+        Resource, SamlProvider, ServerCertificate, ServiceCredential, UpdateGroup,
     },
 };
 

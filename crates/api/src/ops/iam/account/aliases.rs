@@ -1,0 +1,86 @@
+//! Account aliases.
+//!
+//! An alias is unique in the cluster, so it is reserved in the directory before the account gets
+//! it.
+
+use tidegate_aws_protocol::{Fields, Value};
+use tidegate_model::{
+    Command, Envelope, Reply, ResourceKind,
+    command::{ReleaseAlias, ReserveAlias},
+    resource::{AccountAlias, Body, Change, Resource},
+};
+use tidegate_replica::GroupId;
+
+use crate::{
+    context::{CommitResult, Context, ResourceRef, scoped_key},
+    error::ApiError,
+    ops::iam::support::{change_resource, commit, new_resource, page},
+};
+
+const ALIAS: ResourceKind = ResourceKind::AccountAlias;
+
+/// Submits a reservation or a release to the directory, and returns the log index at which it first
+/// took effect. The account's own command is what is authorized and audited.
+async fn submit_to_directory(cx: &Context, step: &str, command: Command) -> Result<u64, ApiError> {
+    let caller = cx.caller()?;
+    // A client's own key is the same for every command of the request.
+    let key = format!("{step} {}", cx.next_idempotency_key()?);
+    let envelope = Envelope {
+        request_id: scoped_key(caller, &key),
+        caller: Some(caller.reference.clone()),
+        command: Some(command),
+        ..Envelope::default()
+    };
+    let (_, reply) = Box::pin(cx.submit(GroupId::DIRECTORY, &envelope)).await?;
+    Ok(reply.revision)
+}
+
+/// Releases the account's reservations up to the index in the reply, except `kept`. A failure is
+/// harmless: they stay reserved until the account's alias changes again.
+async fn release(cx: &Context, committed: &CommitResult, kept: String) {
+    let Some(Reply::Resource(Resource { body: Some(Body::AccountAlias(alias)), .. })) =
+        &committed.reply.reply
+    else {
+        return;
+    };
+    if committed.position.is_none() {
+        return;
+    }
+    let account = committed.account.id().as_u64();
+    let command = ReleaseAlias { account, upto: alias.reserved, kept, ..ReleaseAlias::default() };
+    if let Err(error) = submit_to_directory(cx, "release", Command::ReleaseAlias(command)).await {
+        tracing::warn!(%error, "an alias stays reserved");
+    }
+}
+
+pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let alias = input.text_or_empty("AccountAlias");
+    let command = |reserved| {
+        let new = new_resource(&alias, Body::AccountAlias(AccountAlias { reserved }));
+        change_resource(ALIAS, alias.clone(), Change::Create(new))
+    };
+    if cx.options().dry_run {
+        return commit(cx, command(0)).await;
+    }
+    cx.authorize_command(&command(0))?;
+    cx.changes_resource(ALIAS);
+    let reserve = ReserveAlias { alias: alias.clone(), account: cx.caller()?.account.as_u64() };
+    let reserved = submit_to_directory(cx, "reserve", Command::ReserveAlias(reserve)).await?;
+    let committed = cx.commit(command(reserved)).await?;
+    release(cx, &committed, alias).await;
+    Ok(Fields::new())
+}
+
+pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let alias = input.text_or_empty("AccountAlias");
+    let committed = cx.commit(change_resource(ALIAS, alias, Change::Delete(true))).await?;
+    release(cx, &committed, String::new()).await;
+    Ok(Fields::new())
+}
+
+pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let aliases =
+        account.resources(ALIAS).map(|r| (r.value.name.clone(), Value::Text(r.value.name.clone())));
+    page(cx, input, "AccountAliases", aliases)
+}

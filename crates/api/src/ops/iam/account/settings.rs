@@ -1,0 +1,64 @@
+//! Account properties and the preferred session token version.
+
+use std::collections::BTreeMap;
+
+use tidegate_aws_protocol::{Fields, Value};
+use tidegate_model::{
+    AccountState, ResourceKind,
+    resource::{AccountProperties, Body, Change, TokenPreferences},
+};
+
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::iam::support::{change_resource, commit, new_resource},
+};
+
+const PROPERTIES: ResourceKind = ResourceKind::AccountProperties;
+const TOKENS: ResourceKind = ResourceKind::TokenPreferences;
+
+pub(crate) async fn get_properties(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
+    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let found = account.resource(PROPERTIES, &account.id().to_string());
+    let properties = match found.and_then(|r| r.value.body.as_ref()) {
+        Some(Body::AccountProperties(body)) => body.properties.clone(),
+        _ => BTreeMap::new(),
+    };
+    let map = properties.into_iter().map(|(key, value)| (key, Value::Text(value))).collect();
+    Ok(Fields::new().with("Properties", Value::Map(map)))
+}
+
+pub(crate) async fn put_properties(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let given = match input.get("Properties") {
+        Some(Value::Map(map)) => map.clone(),
+        _ => BTreeMap::new(),
+    };
+    let text = |(key, value)| match value {
+        Value::Text(text) => Some((key, text)),
+        _ => None,
+    };
+    let properties = given.into_iter().filter_map(text).collect();
+    let name = cx.caller()?.account.to_string();
+    let body = Body::AccountProperties(AccountProperties { properties });
+    let update = new_resource(&name, body);
+    commit(cx, change_resource(PROPERTIES, name, Change::Update(update))).await
+}
+
+/// Returns the account's preferred session token version, 1 by default.
+pub(crate) fn token_version(account: &AccountState) -> usize {
+    let found = account.resource(TOKENS, &account.id().to_string());
+    match found.and_then(|r| r.value.body.as_ref()) {
+        Some(Body::TokenPreferences(body)) => body.version as usize,
+        _ => 1,
+    }
+}
+
+/// Only affects the account summary: tokens are valid in all regions, whatever the version.
+pub(crate) async fn set_token_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let version =
+        if input.text_or_empty("GlobalEndpointTokenVersion") == "v2Token" { 2 } else { 1 };
+    let name = cx.caller()?.account.to_string();
+    let body = Body::TokenPreferences(TokenPreferences { version });
+    let update = new_resource(&name, body);
+    commit(cx, change_resource(TOKENS, name, Change::Update(update))).await
+}

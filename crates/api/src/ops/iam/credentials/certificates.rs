@@ -1,0 +1,187 @@
+//! Server certificates and signing certificates.
+
+use tidegate_authn::{Certificate, CertificateError};
+use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_model::{
+    AccountState, ResourceKind,
+    ids::{self, IdKind},
+    resource::{Body, Change, Resource, ServerCertificate, SigningCertificate, held_name, holder},
+};
+use tidegate_policy::UnixMillis;
+
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::iam::{
+        credentials::owned::{self, status},
+        shapes,
+        support::{change_resource, commit, new_resource, not_found, page, reply, user_or_caller},
+    },
+};
+
+const SERVER: ResourceKind = ResourceKind::ServerCertificate;
+const SIGNING: ResourceKind = ResourceKind::SigningCertificate;
+
+fn to_api_error(error: &CertificateError) -> ApiError {
+    let code = match error {
+        CertificateError::KeyMismatch => Code::KeyPairMismatch,
+        _ => Code::MalformedCertificate,
+    };
+    ApiError::new(code, error.to_string())
+}
+
+/// Returns why a certificate is not valid at `now`, if it is not.
+fn validity_error(certificate: &Certificate, now: u64) -> Option<String> {
+    if now < certificate.not_before {
+        return Some(format!(
+            "The certificate is not valid before {}.",
+            UnixMillis(certificate.not_before)
+        ));
+    }
+    (now > certificate.not_after)
+        .then(|| format!("The certificate expired on {}.", UnixMillis(certificate.not_after)))
+}
+
+fn server_body(r: &Resource) -> ServerCertificate {
+    match &r.body {
+        Some(Body::ServerCertificate(body)) => body.clone(),
+        _ => ServerCertificate::default(),
+    }
+}
+
+fn metadata(account: &AccountState, r: &Resource) -> Fields {
+    Fields::new()
+        .with("Path", &*r.path)
+        .with("ServerCertificateName", &*r.name)
+        .with("ServerCertificateId", &*r.id)
+        .with("Arn", SERVER.arn(account, &r.path, &r.name))
+        .with("UploadDate", UnixMillis(r.created))
+        .with("Expiration", UnixMillis(server_body(r).expires))
+}
+
+fn with_tags(fields: Fields, r: &Resource) -> Fields {
+    fields.with_some("Tags", (!r.tags.is_empty()).then(|| shapes::tags(&r.tags)))
+}
+
+/// The private key only proves ownership of the certificate. Nothing here serves TLS with it, so it
+/// is not stored.
+pub(crate) async fn upload_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("ServerCertificateName");
+    let new = Resource {
+        name: name.clone(),
+        path: input.text_or_empty("Path"),
+        id: ids::unique_id(IdKind::Certificate, &cx.random_id()),
+        tags: shapes::read_tags(input),
+        ..Resource::default()
+    };
+    let command = |body| {
+        let new = Resource { body: Some(Body::ServerCertificate(body)), ..new.clone() };
+        change_resource(SERVER, name.clone(), Change::Create(new))
+    };
+    cx.authorize_command(&command(ServerCertificate::default()))?;
+    let text = input.text_or_empty("CertificateBody");
+    let certificate = Certificate::parse(&text).map_err(|e| to_api_error(&e))?;
+    certificate.check_key(&input.text_or_empty("PrivateKey")).map_err(|e| to_api_error(&e))?;
+    let chain = input.text_or_empty("CertificateChain");
+    if !chain.is_empty() {
+        certificate.check_chain(&chain).map_err(|e| to_api_error(&e))?;
+    }
+    if let Some(message) = validity_error(&certificate, cx.now().0) {
+        return Err(ApiError::new(Code::MalformedCertificate, message));
+    }
+    let body = ServerCertificate { certificate: text, chain, expires: certificate.not_after };
+    let committed = cx.commit(command(body)).await?;
+    let created = reply!(committed, Resource)?;
+    let output =
+        Fields::new().with("ServerCertificateMetadata", metadata(&committed.account, &created));
+    Ok(with_tags(output, &created))
+}
+
+pub(crate) async fn get_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("ServerCertificateName");
+    let (_, account) = cx.read(ResourceRef::Resource(SERVER, &name)).await?;
+    let found = account.resource(SERVER, &name).ok_or_else(|| not_found(SERVER, &name))?;
+    let body = server_body(&found.value);
+    // AWS trims PEM texts. Terraform replaces a certificate that comes back untrimmed.
+    let fields = Fields::new()
+        .with("ServerCertificateMetadata", metadata(&account, &found.value))
+        .with("CertificateBody", body.certificate.trim())
+        .with_text("CertificateChain", body.chain.trim());
+    Ok(Fields::new().with("ServerCertificate", with_tags(fields, &found.value)))
+}
+
+pub(crate) async fn list_servers(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let prefix = input.text_or_empty("PathPrefix");
+    let all = account.resources(SERVER).filter(|r| r.value.path.starts_with(&prefix));
+    let items = all.map(|r| {
+        let fields = metadata(&account, &r.value);
+        (r.value.name.to_ascii_lowercase(), Value::Structure(fields))
+    });
+    page(cx, input, "ServerCertificateMetadataList", items)
+}
+
+pub(crate) async fn update_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let new = Resource {
+        name: input.text_or_empty("NewServerCertificateName"),
+        path: input.text_or_empty("NewPath"),
+        body: Some(Body::ServerCertificate(ServerCertificate::default())),
+        ..Resource::default()
+    };
+    let name = input.text_or_empty("ServerCertificateName");
+    commit(cx, change_resource(SERVER, name, Change::Update(new))).await
+}
+
+pub(crate) async fn delete_server(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("ServerCertificateName");
+    commit(cx, change_resource(SERVER, name, Change::Delete(true))).await
+}
+
+fn signing(user: &str, r: &Resource) -> Fields {
+    let (certificate, active) = match &r.body {
+        Some(Body::SigningCertificate(body)) => (body.certificate.as_str(), body.active),
+        _ => ("", false),
+    };
+    Fields::new()
+        .with("UserName", user)
+        .with("CertificateId", holder(&r.name).1)
+        .with("CertificateBody", certificate)
+        .with("Status", status(active))
+        .with("UploadDate", UnixMillis(r.created))
+}
+
+pub(crate) async fn upload_signing(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let user = user_or_caller(cx, input)?;
+    let name = held_name(&user, &hex::encode_upper(cx.random_id()));
+    let command = |body| {
+        let new = new_resource(&name, Body::SigningCertificate(body));
+        change_resource(SIGNING, name.clone(), Change::Create(new))
+    };
+    cx.authorize_command(&command(SigningCertificate::default()))?;
+    let text = input.text_or_empty("CertificateBody");
+    let certificate = Certificate::parse(&text).map_err(|e| to_api_error(&e))?;
+    if let Some(message) = validity_error(&certificate, cx.now().0) {
+        return Err(ApiError::new(Code::InvalidCertificate, message));
+    }
+    let fingerprint = certificate.fingerprint;
+    let body = SigningCertificate { certificate: text, fingerprint, active: true };
+    let committed = cx.commit(command(body)).await?;
+    let created = reply!(committed, Resource)?;
+    let user = owned::canonical_user_name(&committed.account, &user);
+    Ok(Fields::new().with("Certificate", signing(&user, &created)))
+}
+
+pub(crate) async fn list_signing(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    owned::list(cx, input, SIGNING, "Certificates", signing).await
+}
+
+pub(crate) async fn update_signing(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let active = owned::read_status(input)?;
+    let body =
+        Body::SigningCertificate(SigningCertificate { active, ..SigningCertificate::default() });
+    owned::update(cx, input, SIGNING, "CertificateId", body).await
+}
+
+pub(crate) async fn delete_signing(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    owned::delete(cx, input, SIGNING, "CertificateId").await
+}

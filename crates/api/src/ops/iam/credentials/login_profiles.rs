@@ -1,0 +1,152 @@
+//! Login profiles (console passwords) and `ChangePassword`.
+
+use tidegate_aws_protocol::{Code, Fields};
+use tidegate_model::{
+    AccountState, Command, ResourceKind,
+    mfa::ChangePassword,
+    resource::{Body, Change, LoginProfile, Resource},
+};
+use tidegate_policy::UnixMillis;
+
+use crate::{
+    context::{Authorized, Context, ResourceRef},
+    error::ApiError,
+    ops::iam::support::{
+        change_resource, commit, new_resource, no_such, not_found, replay_or, reply, user_or_caller,
+    },
+    passwords,
+};
+
+const LOGIN: ResourceKind = ResourceKind::LoginProfile;
+
+/// Validates and hashes the request's password; empty if it has none. Hashing takes tens of
+/// milliseconds, so the caller must be authorized first.
+///
+/// As in AWS, an unknown user takes precedence over a policy violation.
+async fn hash(
+    cx: &Context,
+    input: &Fields,
+    _authorized: Authorized,
+    name: &str,
+) -> Result<String, ApiError> {
+    let Some(password) = input.text("Password") else { return Ok(String::new()) };
+    let view = cx.cluster()?.views.load();
+    let account = view.account(cx.caller()?.account)?;
+    match passwords::hash(cx, account, name, password, 0).await {
+        Err(_) if !name.is_empty() && account.user(name).is_none() => Err(no_such("user", name)),
+        hashed => Ok(hashed?),
+    }
+}
+
+fn profile(hash: String, reset_required: Option<bool>) -> LoginProfile {
+    LoginProfile { hash, reset_required, ..LoginProfile::default() }
+}
+
+fn login(r: &Resource) -> Fields {
+    let reset = match &r.body {
+        Some(Body::LoginProfile(login)) => login.reset_required.unwrap_or(false),
+        _ => false,
+    };
+    Fields::new()
+        .with("UserName", &*r.name)
+        .with("CreateDate", UnixMillis(r.created))
+        .with("PasswordResetRequired", reset)
+}
+
+/// Returns the name of the request's user, in its original case if the user exists.
+fn user(cx: &Context, input: &Fields) -> Result<String, ApiError> {
+    let name = user_or_caller(cx, input)?;
+    let user = cx.caller()?.state.user(&name).map(|u| u.value.name.clone());
+    Ok(user.unwrap_or(name))
+}
+
+pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = user(cx, input)?;
+    let reset_required = Some(input.boolean("PasswordResetRequired").unwrap_or(false));
+    let command = |hash| {
+        let new = new_resource(&name, Body::LoginProfile(profile(hash, reset_required)));
+        change_resource(LOGIN, name.clone(), Change::Create(new))
+    };
+    let authorized = cx.authorize_command(&command(String::new()))?;
+    let hash = hash(cx, input, authorized, &name).await?;
+    if hash.is_empty() {
+        return Err(ApiError::new(Code::ValidationError, "A password is needed."));
+    }
+    let committed = cx.commit(command(hash)).await?;
+    let created = reply!(committed, Resource)?;
+    Ok(Fields::new().with("LoginProfile", login(&created)))
+}
+
+pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = user_or_caller(cx, input)?;
+    let (_, account) = cx.read(ResourceRef::User(&name)).await?;
+    if name.is_empty() {
+        let own = account.account().map_or("", |account| &account.name);
+        let password = account.password("").ok_or_else(|| not_found(LOGIN, own))?;
+        let body = Body::LoginProfile(password.clone());
+        let root = Resource { created: password.changed, ..new_resource(own, body) };
+        return Ok(Fields::new().with("LoginProfile", login(&root)));
+    }
+    account.user(&name).ok_or_else(|| no_such("user", &name))?;
+    let found = account.resource(LOGIN, &name).ok_or_else(|| not_found(LOGIN, &name))?;
+    Ok(Fields::new().with("LoginProfile", login(&found.value)))
+}
+
+pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = user(cx, input)?;
+    let reset_required = input.boolean("PasswordResetRequired");
+    let command = |hash| {
+        let update = new_resource(&name, Body::LoginProfile(profile(hash, reset_required)));
+        change_resource(LOGIN, name.clone(), Change::Update(update))
+    };
+    let authorized = cx.authorize_command(&command(String::new()))?;
+    let hash = hash(cx, input, authorized, &name).await?;
+    commit(cx, command(hash)).await
+}
+
+pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(cx, change_resource(LOGIN, user_or_caller(cx, input)?, Change::Delete(true))).await
+}
+
+/// Changes the caller's own password.
+pub(crate) async fn change_password(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let Some(name) = cx.caller()?.resolved.principal.username.as_deref() else {
+        let message = "Only IAM Users can change their own password";
+        return Err(ApiError::new(Code::InvalidUserType, message));
+    };
+    let mut change = ChangePassword { user: name.to_owned(), ..ChangePassword::default() };
+    cx.authorize_command(&Command::ChangePassword(change.clone()))?;
+    let view = cx.cluster()?.views.load();
+    let account = view.account(cx.caller()?.account)?;
+    change.old_hash.clone_from(&account.password(name).ok_or_else(|| not_found(LOGIN, name))?.hash);
+    match passwords::is_current(cx, account, name, &input.text_or_empty("OldPassword")).await? {
+        None => return Err(ApiError::throttled()),
+        Some(false) => {
+            let error = ApiError::new(Code::AccessDenied, "The old password was incorrect.");
+            if !(cx.is_retryable() && is_already_changed(cx, input, account, name).await?) {
+                return Err(error);
+            }
+            // Without a new hash the command can only succeed as a replay.
+            replay_or(cx, Command::ChangePassword(change), error).await?;
+            return Ok(Fields::new());
+        }
+        Some(true) => {}
+    }
+    let remembered = account.passwords_remembered(name);
+    change.hash =
+        passwords::hash(cx, account, name, &input.text_or_empty("NewPassword"), remembered).await?;
+    commit(cx, Command::ChangePassword(change)).await
+}
+
+/// Returns true if the user's password history looks as it would after this very request.
+async fn is_already_changed(
+    cx: &Context,
+    input: &Fields,
+    account: &AccountState,
+    user: &str,
+) -> Result<bool, ApiError> {
+    let (old, new) = (input.text_or_empty("OldPassword"), input.text_or_empty("NewPassword"));
+    Ok(account.password(user).is_some_and(|login| !login.previous.is_empty())
+        && passwords::is_recent(cx, account, user, &old, 2).await?
+        && passwords::is_recent(cx, account, user, &new, 1).await?)
+}

@@ -1,0 +1,80 @@
+//! Logic shared by credentials that a user owns: signing certificates, SSH public keys and
+//! service-specific credentials.
+
+use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_model::{
+    AccountState, ResourceKind,
+    resource::{Body, Change, Resource, held_name, holder},
+};
+
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::iam::support::{change_resource, commit, new_resource, no_such, page, user_or_caller},
+};
+
+/// Returns the `Status` of a credential.
+pub(crate) fn status(active: bool) -> &'static str {
+    if active { "Active" } else { "Inactive" }
+}
+
+/// Returns true if the request's `Status` is `Active`. `Expired` cannot be set.
+pub(crate) fn read_status(input: &Fields) -> Result<bool, ApiError> {
+    match input.text_or_empty("Status").as_str() {
+        "Active" => Ok(true),
+        "Inactive" => Ok(false),
+        other => {
+            let message = format!("The status {other} can't be set: only Active and Inactive can.");
+            Err(ApiError::new(Code::InvalidInput, message))
+        }
+    }
+}
+
+/// Returns a user's name in its original case, if the user exists.
+pub(crate) fn canonical_user_name(account: &AccountState, name: &str) -> String {
+    account.user(name).map_or_else(|| name.to_owned(), |u| u.value.name.clone())
+}
+
+/// Returns a page of the credentials of the request's user, who defaults to the caller.
+pub(crate) async fn list(
+    cx: &Context,
+    input: &Fields,
+    kind: ResourceKind,
+    list: &str,
+    to_fields: impl Fn(&str, &Resource) -> Fields,
+) -> Result<Fields, ApiError> {
+    let name = user_or_caller(cx, input)?;
+    let (_, account) = cx.read(ResourceRef::User(&name)).await?;
+    if !name.is_empty() {
+        account.user(&name).ok_or_else(|| no_such("user", &name))?;
+    }
+    let user = canonical_user_name(&account, &name);
+    let items = account.held(kind, &name).map(|r| {
+        (holder(&r.value.name).1.to_ascii_lowercase(), Value::Structure(to_fields(&user, &r.value)))
+    });
+    page(cx, input, list, items)
+}
+
+/// Updates the credential whose id is in `member`.
+pub(crate) async fn update(
+    cx: &Context,
+    input: &Fields,
+    kind: ResourceKind,
+    member: &str,
+    body: Body,
+) -> Result<Fields, ApiError> {
+    let name = held_name(&user_or_caller(cx, input)?, &input.text_or_empty(member));
+    let update = new_resource(&name, body);
+    commit(cx, change_resource(kind, name, Change::Update(update))).await
+}
+
+/// Deletes the credential whose id is in `member`.
+pub(crate) async fn delete(
+    cx: &Context,
+    input: &Fields,
+    kind: ResourceKind,
+    member: &str,
+) -> Result<Fields, ApiError> {
+    let name = held_name(&user_or_caller(cx, input)?, &input.text_or_empty(member));
+    commit(cx, change_resource(kind, name, Change::Delete(true))).await
+}

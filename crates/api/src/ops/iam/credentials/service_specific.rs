@@ -1,0 +1,253 @@
+//! Service-specific credentials.
+
+use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
+use tidegate_authn::{Mac, Secret, hash_password, payload_hash};
+use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_model::{
+    AccountState, Collection, ResourceKind,
+    ids::{self, IdKind},
+    resource::{Body, Change, Resource, ServiceCredential, held_name, holder},
+};
+use tidegate_net::blocking;
+use tidegate_policy::UnixMillis;
+use tidegate_service::{Reason, ServiceError};
+
+use crate::{
+    context::{Authorized, Context, ResourceRef},
+    error::ApiError,
+    ops::iam::{
+        credentials::owned::{self, status},
+        support::{change_resource, new_resource, no_such, paginate, reply, user_or_caller},
+    },
+};
+
+const KIND: ResourceKind = ResourceKind::ServiceCredential;
+/// Services that take a user name and a password.
+const BY_PASSWORD: [&str; 2] = ["cassandra.amazonaws.com", "codecommit.amazonaws.com"];
+/// Services that take an API key, which can expire.
+const BY_KEY: [&str; 2] = ["bedrock.amazonaws.com", "logs.amazonaws.com"];
+/// One day in milliseconds.
+const DAY: u64 = 86_400_000;
+
+fn check_service(service: &str) -> Result<(), ApiError> {
+    if BY_PASSWORD.contains(&service) || BY_KEY.contains(&service) {
+        return Ok(());
+    }
+    let message =
+        format!("No such service {service} is supported for Service Specific Credentials");
+    Err(ApiError::new(Code::NoSuchEntity, message))
+}
+
+fn body(r: &Resource) -> ServiceCredential {
+    match &r.body {
+        Some(Body::ServiceCredential(body)) => body.clone(),
+        _ => ServiceCredential::default(),
+    }
+}
+
+/// Returns a credential without its secret.
+fn metadata(now: u64, user: &str, r: &Resource) -> Fields {
+    let credential = body(r);
+    let expires = credential.expires;
+    let status = if expires != 0 && now >= expires { "Expired" } else { status(credential.active) };
+    let by_key = BY_KEY.contains(&credential.service.as_str());
+    let name = if by_key { "ServiceCredentialAlias" } else { "ServiceUserName" };
+    Fields::new()
+        .with("UserName", user)
+        .with("Status", status)
+        .with(name, credential.user_name)
+        .with("CreateDate", UnixMillis(r.created))
+        .with_some("ExpirationDate", (expires != 0).then_some(UnixMillis(expires)))
+        .with("ServiceSpecificCredentialId", holder(&r.name).1)
+        .with("ServiceName", credential.service)
+}
+
+/// Returns the output of the operations that reveal the secret.
+fn with_secret(now: u64, user: &str, r: &Resource, secret: &str) -> Fields {
+    let by_key = BY_KEY.contains(&body(r).service.as_str());
+    let name = if by_key { "ServiceCredentialSecret" } else { "ServicePassword" };
+    Fields::new().with("ServiceSpecificCredential", metadata(now, user, r).with(name, secret))
+}
+
+/// A generated password and its hash.
+///
+/// Only the hash is stored, yet a retry must return the password of the attempt that committed. So
+/// the password is derived from the cluster key, the hash's random salt and the request's
+/// idempotency key, which is never stored.
+struct Password {
+    idempotency_key: String,
+    secret: String,
+    hash: String,
+}
+
+impl Password {
+    async fn generate(cx: &Context, _authorized: Authorized) -> Result<Self, ApiError> {
+        Self::derive(cx, cx.peek_idempotency_key()?, cx.random_id()).await
+    }
+
+    async fn derive(
+        cx: &Context,
+        idempotency_key: String,
+        salt: [u8; 16],
+    ) -> Result<Self, ApiError> {
+        let mac = Mac::new(cx.cluster_key(), "service credential v1");
+        let secret =
+            payload_hash(mac.write(&[&salt, idempotency_key.as_bytes()].concat()).as_bytes());
+        let password = Secret::new(secret.clone());
+        let permit = cx.limits().password_hashes.of(cx.caller()?.account.as_u64()).await;
+        let hashed = blocking::run(cx.cluster()?.platform.as_ref(), move || {
+            let _permit = permit;
+            hash_password(&password, &salt)
+        });
+        let hash = hashed.await.map_err(ApiError::internal)?.map_err(ApiError::internal)?;
+        Ok(Self { idempotency_key, secret, hash })
+    }
+
+    /// Returns the password that `stored_hash` was made from, which is an earlier attempt's if the
+    /// commit was a replay.
+    async fn committed_secret(self, cx: &Context, stored_hash: &str) -> Result<String, ApiError> {
+        if self.hash == stored_hash {
+            return Ok(self.secret);
+        }
+        if let Some(salt) = salt_of(stored_hash) {
+            let earlier = Self::derive(cx, self.idempotency_key, salt).await?;
+            if earlier.hash == stored_hash {
+                return Ok(earlier.secret);
+            }
+        }
+        let message = "the answer with the secret was lost on its way: try again";
+        Err(ServiceError::new(Reason::UnknownOutcome, message).into())
+    }
+}
+
+/// Returns the salt of a hash in the PHC string format.
+fn salt_of(hash: &str) -> Option<[u8; 16]> {
+    STANDARD_NO_PAD.decode(hash.rsplit('$').nth(1)?).ok()?.try_into().ok()
+}
+
+/// Returns the user name that the service sees. As in AWS, further credentials are numbered.
+fn service_user(account: &AccountState, user: &str, service: &str, id: &str) -> String {
+    if BY_KEY.contains(&service) {
+        let tail = id.get(16..).unwrap_or_default();
+        return format!("{user}-{tail}-at-{}", account.id());
+    }
+    let names: Vec<String> = account.held(KIND, user).map(|r| body(&r.value).user_name).collect();
+    let name = |n: usize| match n {
+        0 => format!("{user}-at-{}", account.id()),
+        n => format!("{user}+{n}-at-{}", account.id()),
+    };
+    (0..=names.len()).map(name).find(|n| !names.contains(n)).unwrap_or_else(|| name(0))
+}
+
+pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let (user, service) = (input.text_or_empty("UserName"), input.text_or_empty("ServiceName"));
+    let days = input.integer("CredentialAgeDays").and_then(|d| u64::try_from(d).ok());
+    let id = ids::unique_id(IdKind::ServiceCredential, &cx.random_id());
+    let name = held_name(&user, &id);
+    let command = |body| {
+        let new = Resource { id: id.clone(), ..new_resource(&name, Body::ServiceCredential(body)) };
+        change_resource(KIND, name.clone(), Change::Create(new))
+    };
+    let mut caller = cx.caller()?.clone();
+    if let Some(days) = days {
+        // The command has the expiry time, but policies refer to the age.
+        caller.context.insert("iam:ServiceSpecificCredentialAgeDays", days.to_string());
+    }
+
+    let base = ServiceCredential { service: service.clone(), ..ServiceCredential::default() };
+    let authorized = cx.authorize_command_as(&caller, &command(base))?;
+    check_service(&service)?;
+    if days.is_some() && !BY_KEY.contains(&service.as_str()) {
+        let message = format!("Credentials for {service} can't be given an age.");
+        return Err(ApiError::new(Code::ValidationError, message));
+    }
+    let now = cx.now().0;
+    let view = cx.cluster()?.views.load();
+    let account = view.account(cx.caller()?.account)?;
+    let user_name =
+        service_user(account, &owned::canonical_user_name(account, &user), &service, &id);
+    let password = Password::generate(cx, authorized).await?;
+    let expires = days.map_or(0, |d| now.saturating_add(d.saturating_mul(DAY)));
+    let credential = ServiceCredential {
+        service,
+        user_name,
+        hash: password.hash.clone(),
+        active: true,
+        expires,
+    };
+    let committed = cx.commit_as(&caller, command(credential)).await?;
+    let created = reply!(committed, Resource)?;
+    let secret = password.committed_secret(cx, &body(&created).hash).await?;
+    let user = owned::canonical_user_name(&committed.account, &user);
+    Ok(with_secret(now, &user, &created, &secret))
+}
+
+pub(crate) async fn reset(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let user = user_or_caller(cx, input)?;
+    let name = held_name(&user, &input.text_or_empty("ServiceSpecificCredentialId"));
+    let command = |hash| {
+        let body = ServiceCredential { hash, active: true, ..ServiceCredential::default() };
+        let update = new_resource(&name, Body::ServiceCredential(body));
+        change_resource(KIND, name.clone(), Change::Update(update))
+    };
+    // A non-empty hash distinguishes a reset from an update.
+    let authorized = cx.authorize_command(&command("-".to_owned()))?;
+    let password = Password::generate(cx, authorized).await?;
+    let committed = cx.commit(command(password.hash.clone())).await?;
+    let created = reply!(committed, Resource)?;
+    let secret = password.committed_secret(cx, &body(&created).hash).await?;
+    let user = owned::canonical_user_name(&committed.account, &user);
+    Ok(with_secret(cx.now().0, &user, &created, &secret))
+}
+
+pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let service = input.text_or_empty("ServiceName");
+    if !service.is_empty() {
+        check_service(&service)?;
+    }
+    let all = input.boolean("AllUsers").unwrap_or(false);
+    let name = if all { String::new() } else { user_or_caller(cx, input)? };
+    let resource = if all { ResourceRef::All(Collection::Users) } else { ResourceRef::User(&name) };
+    let (_, account) = cx.read(resource).await?;
+    if !name.is_empty() {
+        account.user(&name).ok_or_else(|| no_such("user", &name))?;
+    }
+    let now = cx.now().0;
+    let of = |r: &Resource| service.is_empty() || body(r).service == service;
+    let is_owned = |r: &Resource| all || holder(&r.name).0.eq_ignore_ascii_case(&name);
+    let items = account.resources(KIND).filter(|r| of(&r.value) && is_owned(&r.value)).map(|r| {
+        let user = owned::canonical_user_name(&account, holder(&r.value.name).0);
+        (r.value.name.to_ascii_lowercase(), Value::Structure(metadata(now, &user, &r.value)))
+    });
+    let (page, more) = paginate(cx, input, items)?;
+    // AWS omits `IsTruncated` on the last page.
+    let more = if more.get("Marker").is_some() { more } else { Fields::new() };
+    Ok(more.with("ServiceSpecificCredentials", Value::List(page)))
+}
+
+pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let active = match owned::read_status(input) {
+        Ok(active) => active,
+        // No InvalidInput is documented here.
+        Err(error) => return Err(ApiError::new(Code::ValidationError, error.to_string())),
+    };
+    let body =
+        Body::ServiceCredential(ServiceCredential { active, ..ServiceCredential::default() });
+    owned::update(cx, input, KIND, "ServiceSpecificCredentialId", body).await
+}
+
+pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    owned::delete(cx, input, KIND, "ServiceSpecificCredentialId").await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_salt_is_recovered_from_a_hash() {
+        let hash = hash_password(&Secret::new("password".to_owned()), &[7; 16]).unwrap();
+        assert_eq!(salt_of(&hash), Some([7; 16]));
+        assert_eq!(salt_of(""), None);
+    }
+}

@@ -1,0 +1,100 @@
+//! SSH public keys.
+
+use tidegate_authn::{SshKey, SshKeyError};
+use tidegate_aws_protocol::{Code, Fields};
+use tidegate_model::{
+    ResourceKind,
+    ids::{self, IdKind},
+    resource::{Body, Change, Resource, SshPublicKey, held_name, holder},
+};
+use tidegate_policy::UnixMillis;
+
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::iam::{
+        credentials::owned::{self, status},
+        support::{change_resource, new_resource, no_such, not_found, reply},
+    },
+};
+
+const KIND: ResourceKind = ResourceKind::SshPublicKey;
+
+fn to_api_error(error: SshKeyError) -> ApiError {
+    let code = match error {
+        SshKeyError::UnknownEncoding => Code::UnrecognizedPublicKeyEncoding,
+        SshKeyError::Invalid => Code::InvalidPublicKey,
+    };
+    ApiError::new(code, error.to_string())
+}
+
+fn body(r: &Resource) -> SshPublicKey {
+    match &r.body {
+        Some(Body::SshPublicKey(body)) => body.clone(),
+        _ => SshPublicKey::default(),
+    }
+}
+
+/// Returns the `SSHPublicKeyMetadata` of a key.
+fn key_metadata(user: &str, r: &Resource) -> Fields {
+    Fields::new()
+        .with("UserName", user)
+        .with("SSHPublicKeyId", holder(&r.name).1)
+        .with("Status", status(body(r).active))
+        .with("UploadDate", UnixMillis(r.created))
+}
+
+fn key_output(user: &str, r: &Resource, encoded: &str) -> Fields {
+    let fields = key_metadata(user, r)
+        .with("Fingerprint", body(r).fingerprint)
+        .with("SSHPublicKeyBody", encoded);
+    Fields::new().with("SSHPublicKey", fields)
+}
+
+pub(crate) async fn upload(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let user = input.text_or_empty("UserName");
+    let id = ids::unique_id(IdKind::PublicKey, &cx.random_id());
+    let name = held_name(&user, &id);
+    let command = |body| {
+        let new = Resource { id: id.clone(), ..new_resource(&name, Body::SshPublicKey(body)) };
+        change_resource(KIND, name.clone(), Change::Create(new))
+    };
+    cx.authorize_command(&command(SshPublicKey::default()))?;
+    let key = SshKey::parse(&input.text_or_empty("SSHPublicKeyBody")).map_err(to_api_error)?;
+    let body =
+        SshPublicKey { key: key.to_open_ssh(), fingerprint: key.fingerprint(), active: true };
+    let committed = cx.commit(command(body)).await?;
+    let created = reply!(committed, Resource)?;
+    let user = owned::canonical_user_name(&committed.account, &user);
+    Ok(key_output(&user, &created, &key.to_open_ssh()))
+}
+
+pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let user = input.text_or_empty("UserName");
+    let (_, account) = cx.read(ResourceRef::User(&user)).await?;
+    account.user(&user).ok_or_else(|| no_such("user", &user))?;
+    let name = held_name(&user, &input.text_or_empty("SSHPublicKeyId"));
+    let found = account.resource(KIND, &name).ok_or_else(|| not_found(KIND, &name))?;
+    let stored = body(&found.value).key;
+    let encoded = if input.text_or_empty("Encoding") == "PEM" {
+        let key = SshKey::parse(&stored).map_err(ApiError::internal)?;
+        key.to_pem().ok_or_else(|| ApiError::internal(SshKeyError::Invalid))?
+    } else {
+        stored
+    };
+    Ok(key_output(&owned::canonical_user_name(&account, &user), &found.value, &encoded))
+}
+
+pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    owned::list(cx, input, KIND, "SSHPublicKeys", key_metadata).await
+}
+
+pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let active = owned::read_status(input)?;
+    let body = Body::SshPublicKey(SshPublicKey { active, ..SshPublicKey::default() });
+    owned::update(cx, input, KIND, "SSHPublicKeyId", body).await
+}
+
+pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    owned::delete(cx, input, KIND, "SSHPublicKeyId").await
+}

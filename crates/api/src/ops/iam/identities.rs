@@ -1,0 +1,8 @@
+//! Users, groups, roles and what lets a principal assume a role.
+
+pub(crate) mod groups;
+pub(crate) mod instance_profiles;
+pub(crate) mod providers;
+pub(crate) mod roles;
+pub(crate) mod service_linked;
+pub(crate) mod users;

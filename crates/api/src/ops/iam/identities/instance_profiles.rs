@@ -1,0 +1,125 @@
+//! Instance profiles.
+
+use tidegate_aws_protocol::{Fields, Value};
+use tidegate_model::{
+    AccountState, Collection, ResourceKind,
+    ids::{self, IdKind},
+    resource::{Body, Change, InstanceProfile, Resource},
+};
+use tidegate_policy::UnixMillis;
+
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::iam::{
+        shapes,
+        support::{change_resource, commit, no_such, not_found, page, reply},
+    },
+};
+
+const KIND: ResourceKind = ResourceKind::InstanceProfile;
+
+/// Returns the lowercase name of an instance profile's role; empty if it has none.
+fn role_of(r: &Resource) -> &str {
+    match &r.body {
+        Some(Body::InstanceProfile(profile)) => &profile.role,
+        _ => "",
+    }
+}
+
+/// Returns an `InstanceProfile` with its role.
+pub(crate) fn profile(account: &AccountState, r: &Resource) -> Fields {
+    let roles = account.role(role_of(r)).into_iter();
+    let roles: Value = roles.map(|role| shapes::base_role(account, &role.value)).collect();
+    Fields::new()
+        .with("Path", &*r.path)
+        .with("InstanceProfileName", &*r.name)
+        .with("InstanceProfileId", &*r.id)
+        .with("Arn", KIND.arn(account, &r.path, &r.name))
+        .with("CreateDate", UnixMillis(r.created))
+        .with("Roles", roles)
+        .with_some("Tags", (!r.tags.is_empty()).then(|| shapes::tags(&r.tags)))
+}
+
+/// Returns the instance profiles that contain a role.
+pub(crate) fn of_role<'a>(
+    account: &'a AccountState,
+    role: &str,
+) -> impl Iterator<Item = (String, Value)> + 'a {
+    let role = role.to_ascii_lowercase();
+    account
+        .resources(KIND)
+        .filter(move |r| role_of(&r.value) == role)
+        .map(|r| (r.value.name.to_ascii_lowercase(), profile(account, &r.value).into()))
+}
+
+pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("InstanceProfileName");
+    let new = Resource {
+        name: name.clone(),
+        path: input.text_or_empty("Path"),
+        id: ids::unique_id(IdKind::InstanceProfile, &cx.random_id()),
+        tags: shapes::read_tags(input),
+        body: Some(Body::InstanceProfile(InstanceProfile::default())),
+        ..Resource::default()
+    };
+    let committed = cx.commit(change_resource(KIND, name, Change::Create(new))).await?;
+    let created = reply!(committed, Resource)?;
+    Ok(Fields::new().with("InstanceProfile", profile(&committed.account, &created)))
+}
+
+pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("InstanceProfileName");
+    let (_, account) = cx.read(ResourceRef::Resource(KIND, &name)).await?;
+    let found = account.resource(KIND, &name).ok_or_else(|| not_found(KIND, &name))?;
+    Ok(Fields::new().with("InstanceProfile", profile(&account, &found.value)))
+}
+
+pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(
+        cx,
+        change_resource(KIND, input.text_or_empty("InstanceProfileName"), Change::Delete(true)),
+    )
+    .await
+}
+
+pub(crate) async fn add_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(
+        cx,
+        change_resource(
+            KIND,
+            input.text_or_empty("InstanceProfileName"),
+            Change::Add(input.text_or_empty("RoleName")),
+        ),
+    )
+    .await
+}
+
+pub(crate) async fn remove_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(
+        cx,
+        change_resource(
+            KIND,
+            input.text_or_empty("InstanceProfileName"),
+            Change::Remove(input.text_or_empty("RoleName")),
+        ),
+    )
+    .await
+}
+
+pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let (_, account) = cx.read(ResourceRef::All(Collection::InstanceProfiles)).await?;
+    let prefix = input.text_or_empty("PathPrefix");
+    let profiles = account
+        .resources(KIND)
+        .filter(|r| r.value.path.starts_with(&prefix))
+        .map(|r| (r.value.name.to_ascii_lowercase(), profile(&account, &r.value).into()));
+    page(cx, input, "InstanceProfiles", profiles)
+}
+
+pub(crate) async fn list_for_role(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("RoleName");
+    let (_, account) = cx.read(ResourceRef::Role(&name)).await?;
+    account.role(&name).ok_or_else(|| no_such("role", &name))?;
+    page(cx, input, "InstanceProfiles", of_role(&account, &name))
+}

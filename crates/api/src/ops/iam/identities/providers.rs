@@ -1,0 +1,218 @@
+//! `OpenID` Connect and SAML identity providers.
+
+use tidegate_authn::SamlMetadata;
+use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_model::{
+    AccountState, ResourceKind,
+    resource::{Body, Change, OidcProvider, Resource, SamlProvider},
+};
+use tidegate_policy::UnixMillis;
+
+use crate::{
+    context::{Authorized, Context, ResourceRef},
+    error::ApiError,
+    ops::{
+        federation,
+        iam::{
+            shapes,
+            support::{change_resource, commit, not_found},
+        },
+    },
+};
+
+const OIDC: ResourceKind = ResourceKind::OidcProvider;
+const SAML: ResourceKind = ResourceKind::SamlProvider;
+/// The lifetime of metadata without `validUntil`, in milliseconds: 100 years, as in AWS.
+const METADATA_MILLIS: u64 = 100 * 365 * 86_400_000;
+
+/// Returns the provider name in the request's ARN.
+pub(crate) fn name_from_arn(
+    cx: &Context,
+    input: &Fields,
+    kind: ResourceKind,
+) -> Result<String, ApiError> {
+    let (member, word) = match kind {
+        OIDC => ("OpenIDConnectProviderArn", "oidc-provider"),
+        _ => ("SAMLProviderArn", "saml-provider"),
+    };
+    let arn = input.text_or_empty(member);
+    let partition = cx.caller()?.state.partition();
+    let prefix = format!("arn:{partition}:iam::{}:{word}/", cx.caller()?.account);
+    let name = arn.strip_prefix(&prefix).filter(|n| !n.is_empty());
+    name.map(ToOwned::to_owned)
+        .ok_or_else(|| ApiError::new(Code::InvalidInput, format!("Invalid ARN: {arn}")))
+}
+
+fn with_tags(fields: Fields, r: &Resource) -> Fields {
+    fields.with_some("Tags", (!r.tags.is_empty()).then(|| shapes::tags(&r.tags)))
+}
+
+fn all(account: &AccountState, kind: ResourceKind) -> impl Iterator<Item = (String, &Resource)> {
+    account.resources(kind).map(move |r| (kind.arn(account, "", &r.value.name), &r.value))
+}
+
+fn oidc_body(input: &Fields) -> Body {
+    Body::OidcProvider(OidcProvider {
+        client_ids: input.texts("ClientIDList"),
+        thumbprints: input.texts("ThumbprintList"),
+    })
+}
+
+pub(crate) async fn create_oidc(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let url = input.text_or_empty("Url");
+    let development = cx.is_development();
+    let name = federation::provider_name(&url, development).filter(|n| {
+        !n.is_empty()
+            && !n.starts_with('/')
+            && n.bytes().all(|b| b.is_ascii_graphic())
+            && !n.contains(['?', '#', '@'])
+    });
+    let name = name.map(ToOwned::to_owned).ok_or_else(|| {
+        ApiError::new(Code::ValidationError, "Invalid Open ID Connect Provider URL")
+    })?;
+    let new = Resource {
+        name: name.clone(),
+        tags: shapes::read_tags(input),
+        body: Some(oidc_body(input)),
+        ..Resource::default()
+    };
+    let output = with_tags(Fields::new(), &new);
+    let committed = cx.commit(change_resource(OIDC, name.clone(), Change::Create(new))).await?;
+    let arn = OIDC.arn(&committed.account, "", &name);
+    Ok(output.with("OpenIDConnectProviderArn", arn))
+}
+
+pub(crate) async fn get_oidc(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = name_from_arn(cx, input, OIDC)?;
+    let (_, account) = cx.read(ResourceRef::Resource(OIDC, &name)).await?;
+    let found = account.resource(OIDC, &name).ok_or_else(|| {
+        let arn = input.text_or_empty("OpenIDConnectProviderArn");
+        not_found(OIDC, &format!("arn {arn}"))
+    })?;
+    let provider = match &found.value.body {
+        Some(Body::OidcProvider(provider)) => provider.clone(),
+        _ => OidcProvider::default(),
+    };
+    let output = Fields::new()
+        .with("Url", &*found.value.name)
+        .with("ClientIDList", provider.client_ids.into_iter().collect::<Value>())
+        .with("ThumbprintList", provider.thumbprints.into_iter().collect::<Value>())
+        .with("CreateDate", UnixMillis(found.value.created));
+    Ok(with_tags(output, &found.value))
+}
+
+pub(crate) async fn list_oidc(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
+    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let list = all(&account, OIDC).map(|(arn, _)| Fields::new().with("Arn", arn));
+    Ok(Fields::new().with("OpenIDConnectProviderList", list.collect::<Value>()))
+}
+
+pub(crate) async fn delete_oidc(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(cx, change_resource(OIDC, name_from_arn(cx, input, OIDC)?, Change::Delete(true))).await
+}
+
+pub(crate) async fn add_client_id(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(
+        cx,
+        change_resource(
+            OIDC,
+            name_from_arn(cx, input, OIDC)?,
+            Change::Add(input.text_or_empty("ClientID")),
+        ),
+    )
+    .await
+}
+
+pub(crate) async fn remove_client_id(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(
+        cx,
+        change_resource(
+            OIDC,
+            name_from_arn(cx, input, OIDC)?,
+            Change::Remove(input.text_or_empty("ClientID")),
+        ),
+    )
+    .await
+}
+
+pub(crate) async fn update_thumbprints(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = name_from_arn(cx, input, OIDC)?;
+    let update =
+        Resource { name: name.clone(), body: Some(oidc_body(input)), ..Resource::default() };
+    commit(cx, change_resource(OIDC, name, Change::Update(update))).await
+}
+
+/// Parses the request's metadata document.
+fn saml_body(cx: &Context, input: &Fields, _authorized: Authorized) -> Result<Body, ApiError> {
+    let unsupported = ["AssertionEncryptionMode", "AddPrivateKey", "RemovePrivateKey"];
+    if let Some(name) = unsupported.into_iter().find(|n| input.get(n).is_some()) {
+        let message =
+            format!("The parameter {name} is not served here: assertions are not encrypted.");
+        return Err(ApiError::new(Code::UnsupportedOperation, message));
+    }
+    let metadata = input.text_or_empty("SAMLMetadataDocument");
+    let parsed_metadata = SamlMetadata::parse(&metadata)
+        .map_err(|_| ApiError::new(Code::InvalidInput, "Could not parse metadata"))?;
+    let default_expiry = cx.now().0 + METADATA_MILLIS;
+    let valid_until = parsed_metadata.valid_until.map_or(default_expiry, |until| until.0);
+    Ok(Body::SamlProvider(SamlProvider { metadata, valid_until }))
+}
+
+pub(crate) async fn create_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("Name");
+    let mut new =
+        Resource { name: name.clone(), tags: shapes::read_tags(input), ..Resource::default() };
+    let authorized =
+        cx.authorize_command(&change_resource(SAML, name.clone(), Change::Create(new.clone())))?;
+    new.body = Some(saml_body(cx, input, authorized)?);
+    let output = with_tags(Fields::new(), &new);
+    let committed = cx.commit(change_resource(SAML, name.clone(), Change::Create(new))).await?;
+    let arn = SAML.arn(&committed.account, "", &name);
+    Ok(output.with("SAMLProviderArn", arn))
+}
+
+pub(crate) async fn get_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = name_from_arn(cx, input, SAML)?;
+    let (_, account) = cx.read(ResourceRef::Resource(SAML, &name)).await?;
+    let found = account.resource(SAML, &name).ok_or_else(|| not_found(SAML, &name))?;
+    let provider = match &found.value.body {
+        Some(Body::SamlProvider(provider)) => provider.clone(),
+        _ => SamlProvider::default(),
+    };
+    let output = Fields::new()
+        .with("SAMLMetadataDocument", provider.metadata)
+        .with("CreateDate", UnixMillis(found.value.created))
+        .with("ValidUntil", UnixMillis(provider.valid_until));
+    Ok(with_tags(output, &found.value))
+}
+
+pub(crate) async fn list_saml(cx: &Context, _input: &Fields) -> Result<Fields, ApiError> {
+    let (_, account) = cx.read(ResourceRef::Account).await?;
+    let entry = |(arn, r): (String, &Resource)| {
+        let until = match &r.body {
+            Some(Body::SamlProvider(provider)) => provider.valid_until,
+            _ => 0,
+        };
+        Fields::new()
+            .with("Arn", arn)
+            .with("ValidUntil", UnixMillis(until))
+            .with("CreateDate", UnixMillis(r.created))
+    };
+    let list: Value = all(&account, SAML).map(entry).collect();
+    Ok(Fields::new().with("SAMLProviderList", list))
+}
+
+pub(crate) async fn update_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = name_from_arn(cx, input, SAML)?;
+    let mut update = Resource { name: name.clone(), ..Resource::default() };
+    let authorized =
+        cx.authorize_command(&change_resource(SAML, name.clone(), Change::Update(update.clone())))?;
+    update.body = Some(saml_body(cx, input, authorized)?);
+    let committed = cx.commit(change_resource(SAML, name.clone(), Change::Update(update))).await?;
+    let arn = SAML.arn(&committed.account, "", &name);
+    Ok(Fields::new().with("SAMLProviderArn", arn))
+}
+
+pub(crate) async fn delete_saml(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(cx, change_resource(SAML, name_from_arn(cx, input, SAML)?, Change::Delete(true))).await
+}

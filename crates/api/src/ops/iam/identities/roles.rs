@@ -1,0 +1,111 @@
+//! IAM roles.
+
+use tidegate_aws_protocol::Fields;
+use tidegate_model::{
+    Collection, Command, EntityKind, command,
+    ids::{self, IdKind},
+};
+use tidegate_service::shown_role;
+
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::iam::{
+        extensions, shapes,
+        support::{commit, no_such, page_with, reply},
+    },
+};
+
+fn max_session_seconds(input: &Fields) -> u32 {
+    let max_session_seconds = input.integer("MaxSessionDuration").unwrap_or_default();
+    u32::try_from(max_session_seconds).unwrap_or_default()
+}
+
+pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let committed = cx
+        .commit(Command::CreateRole(command::CreateRole {
+            name: input.text_or_empty("RoleName"),
+            path: input.text_or_empty("Path"),
+            id: ids::unique_id(IdKind::Role, &cx.random_id()),
+            trust_policy: input.text_or_empty("AssumeRolePolicyDocument"),
+            description: input.text_or_empty("Description"),
+            session_seconds_max: max_session_seconds(input),
+            boundary: input.text_or_empty("PermissionsBoundary"),
+            tags: shapes::read_tags(input),
+            ..command::CreateRole::default()
+        }))
+        .await?;
+    let role = reply!(committed, Role)?;
+    let fields = shapes::new_role(&committed.account, &role);
+    Ok(Fields::new().with("Role", extensions::role(fields, &role, committed.reply.revision)))
+}
+
+pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("RoleName");
+    let (view, account) = cx.read(ResourceRef::Role(&name)).await?;
+    let role = account.role(&name).ok_or_else(|| no_such("role", &name))?;
+    let uses = view.last_uses(cx.now().0);
+    let used = shapes::role_last_used(uses, &account, &role.value.id);
+    let fields = shapes::role(&account, &shown_role(&view, &role.value));
+    let fields = extensions::role(fields, &role.value, role.revision);
+    let fields = extensions::last_used(fields, uses, &account, &role.value.id);
+    Ok(Fields::new().with("Role", fields.with("RoleLastUsed", used)))
+}
+
+pub(crate) async fn update(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(
+        cx,
+        Command::UpdateRole(command::UpdateRole {
+            name: input.text_or_empty("RoleName"),
+            description: input.text("Description").map(ToOwned::to_owned),
+            session_seconds_max: max_session_seconds(input),
+            etag: cx.options().etag,
+            ..command::UpdateRole::default()
+        }),
+    )
+    .await
+}
+
+pub(crate) async fn update_description(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let committed = cx
+        .commit(Command::UpdateRole(command::UpdateRole {
+            name: input.text_or_empty("RoleName"),
+            description: Some(input.text_or_empty("Description")),
+            description_alone: true,
+            etag: cx.options().etag,
+            ..command::UpdateRole::default()
+        }))
+        .await?;
+    let role = reply!(committed, Role)?;
+    Ok(Fields::new().with("Role", shapes::role(&committed.account, &role)))
+}
+
+pub(crate) async fn update_trust(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    commit(
+        cx,
+        Command::UpdateRole(command::UpdateRole {
+            name: input.text_or_empty("RoleName"),
+            trust_policy: input.text_or_empty("PolicyDocument"),
+            etag: cx.options().etag,
+            ..command::UpdateRole::default()
+        }),
+    )
+    .await
+}
+
+pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("RoleName");
+    let command = command::Delete::new(EntityKind::Role, name).with_etag(cx.options().etag);
+    commit(cx, Command::Delete(command)).await
+}
+
+pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let (view, account) = cx.read(ResourceRef::All(Collection::Roles)).await?;
+    let prefix = input.text_or_empty("PathPrefix");
+    let roles = account.roles().filter(|r| r.value.path.starts_with(&prefix));
+    let roles = roles.map(|r| (r.value.name.to_ascii_lowercase(), r));
+    page_with(cx, input, "Roles", roles, |r| {
+        let fields = shapes::role_summary(&account, &shown_role(&view, &r.value));
+        extensions::role(fields, &r.value, r.revision)
+    })
+}

@@ -1,0 +1,277 @@
+//! Managed policies and their versions.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_model::{
+    AccountState, Collection, Command, EntityKind, ObjectKind, PolicyState, command,
+    ids::{self, IdKind},
+    record,
+};
+use tidegate_policy::{Arn, aws_managed};
+
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::iam::{
+        extensions, shapes,
+        support::{commit, page, paginate, reply},
+    },
+};
+
+/// A customer managed or AWS managed policy.
+enum Found<'a> {
+    Own(&'a Arc<PolicyState>),
+    Aws(&'static aws_managed::ManagedPolicy),
+}
+
+fn find<'a>(account: &'a AccountState, arn: &str) -> Result<Found<'a>, ApiError> {
+    let is_policy = |a: &Arn| a.service() == "iam" && a.resource().starts_with("policy/");
+    let Ok(parsed) = Arn::parse(arn) else {
+        let message = format!("Invalid ARN:  Could not be parsed! It is `{arn}`.");
+        return Err(ApiError::new(Code::ValidationError, message));
+    };
+    if !is_policy(&parsed) {
+        return Err(ApiError::new(Code::InvalidInput, format!("ARN {arn} is not valid.")));
+    }
+    let own = account.policy(arn).map(Found::Own);
+    let aws = || aws_managed::find(&account.aws_managed(arn)?).map(Found::Aws);
+    own.or_else(aws)
+        .ok_or_else(|| ApiError::new(Code::NoSuchEntity, format!("Policy {arn} was not found.")))
+}
+
+/// Returns the tags of a policy. AWS managed policies have none.
+pub(crate) fn tags(account: &AccountState, arn: &str) -> Result<Vec<record::Tag>, ApiError> {
+    Ok(match find(account, arn)? {
+        Found::Own(policy) => policy.meta.tags.clone(),
+        Found::Aws(_) => Vec::new(),
+    })
+}
+
+fn no_version(arn: &str, version: &str) -> ApiError {
+    let message = format!("Policy {arn} version {version} does not exist or is not attachable.");
+    ApiError::new(Code::NoSuchEntity, message)
+}
+
+pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let committed = cx
+        .commit(Command::CreatePolicy(command::CreatePolicy {
+            name: input.text_or_empty("PolicyName"),
+            path: input.text_or_empty("Path"),
+            id: ids::unique_id(IdKind::ManagedPolicy, &cx.random_id()),
+            document: input.text_or_empty("PolicyDocument"),
+            description: input.text_or_empty("Description"),
+            tags: shapes::read_tags(input),
+        }))
+        .await?;
+    let policy = reply!(committed, Policy)?;
+    // AWS repeats the tags here, but not the description.
+    let fields = shapes::policy_summary(&committed.account, &policy);
+    let fields =
+        fields.with_some("Tags", (!policy.tags.is_empty()).then(|| shapes::tags(&policy.tags)));
+    Ok(Fields::new().with("Policy", extensions::policy(fields, &policy, committed.reply.revision)))
+}
+
+pub(crate) async fn get(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let arn = input.text_or_empty("PolicyArn");
+    let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
+    let (policy, tags) = match find(&account, &arn)? {
+        Found::Own(p) => (
+            extensions::etag(shapes::policy(&account, &p.meta), p.revision),
+            shapes::tags(&p.meta.tags),
+        ),
+        Found::Aws(p) => (shapes::aws_policy(&account, p), shapes::tags(&[])),
+    };
+    // AWS returns an empty list here instead of omitting it.
+    Ok(Fields::new().with("Policy", policy.with("Tags", tags)))
+}
+
+pub(crate) async fn delete(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let name = input.text_or_empty("PolicyArn");
+    let command = command::Delete::new(ObjectKind::Policy, name).with_etag(cx.options().etag);
+    commit(cx, Command::Delete(command)).await
+}
+
+pub(crate) async fn list(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let (_, account) = cx.read(ResourceRef::All(Collection::Policies)).await?;
+    let scope = input.text("Scope").unwrap_or("All");
+    let (prefix, used) =
+        (input.text_or_empty("PathPrefix"), input.text_or_empty("PolicyUsageFilter"));
+    let only_attached = input.boolean("OnlyAttached").unwrap_or(false);
+    let number = |f: &Fields, name: &str| f.integer(name).unwrap_or_default();
+    let wanted = |f: &Fields| {
+        let (attached, boundary) =
+            (number(f, "AttachmentCount") > 0, number(f, "PermissionsBoundaryUsageCount") > 0);
+        let used = match used.as_str() {
+            "PermissionsPolicy" => attached,
+            "PermissionsBoundary" => boundary,
+            _ => true,
+        };
+        used && (!only_attached || attached)
+    };
+    // Customer managed policies come first: a tilde sorts after every name.
+    let own = account
+        .policies()
+        .filter(|_| scope != "AWS")
+        .filter(|p| p.meta.path.starts_with(&prefix))
+        .map(|p| {
+            let fields = shapes::policy_summary(&account, &p.meta);
+            (p.meta.name.to_ascii_lowercase(), extensions::policy(fields, &p.meta, p.revision))
+        });
+    let mut aws: Vec<_> = aws_managed::all()
+        .iter()
+        .filter(|p| scope != "Local" && p.path.starts_with(&prefix))
+        .map(|p| (format!("~{}", p.arn), p))
+        .collect();
+    aws.sort_by(|a, b| a.0.cmp(&b.0));
+    let aws = aws.into_iter().map(|(key, p)| (key, shapes::aws_policy(&account, p)));
+    let all = own.chain(aws).filter(|(_, f)| wanted(f)).map(|(k, f)| (k, Value::Structure(f)));
+    page(cx, input, "Policies", all)
+}
+
+pub(crate) async fn create_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let set_default = input.boolean("SetAsDefault").unwrap_or(false);
+    let committed = cx
+        .commit(Command::CreatePolicyVersion(command::CreatePolicyVersion {
+            arn: input.text_or_empty("PolicyArn"),
+            document: input.text_or_empty("PolicyDocument"),
+            set_default,
+        }))
+        .await?;
+    let version = reply!(committed, PolicyVersion)?;
+    let fields = Fields::new()
+        .with("VersionId", format!("v{}", version.number))
+        .with("IsDefaultVersion", set_default)
+        .with("CreateDate", tidegate_policy::UnixMillis(version.created));
+    Ok(Fields::new().with("PolicyVersion", extensions::document(fields, &version.document)))
+}
+
+pub(crate) async fn get_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let (arn, id) = (input.text_or_empty("PolicyArn"), input.text_or_empty("VersionId"));
+    let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
+    let version = match find(&account, &arn)? {
+        Found::Own(p) => {
+            let version = number(&id).and_then(|n| p.versions.get(&n));
+            shapes::version(p, version.ok_or_else(|| no_version(&arn, &id))?, true)
+        }
+        Found::Aws(p) if *p.default_version == *id => shapes::aws_version(p, true),
+        Found::Aws(_) => return Err(no_version(&arn, &id)),
+    };
+    Ok(Fields::new().with("PolicyVersion", version))
+}
+
+pub(crate) async fn list_versions(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let arn = input.text_or_empty("PolicyArn");
+    let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
+    let versions: Vec<(String, Fields)> = match find(&account, &arn)? {
+        // The newest comes first.
+        Found::Own(p) => p
+            .versions
+            .values()
+            .rev()
+            .map(|v| {
+                let fields = extensions::document(shapes::version(p, v, false), &v.document);
+                (format!("{:010}", u32::MAX - v.number), fields)
+            })
+            .collect(),
+        Found::Aws(p) => vec![(
+            String::from("0"),
+            extensions::document(shapes::aws_version(p, false), &p.document),
+        )],
+    };
+    let versions = versions.into_iter().map(|(k, f)| (k, Value::Structure(f)));
+    page(cx, input, "Versions", versions)
+}
+
+/// Parses a version id such as `v3`.
+fn number(id: &str) -> Option<u32> {
+    id.strip_prefix('v')?.parse().ok()
+}
+
+async fn change_version(cx: &Context, input: &Fields, delete: bool) -> Result<Fields, ApiError> {
+    let (arn, id) = (input.text_or_empty("PolicyArn"), input.text_or_empty("VersionId"));
+    let version = number(&id).ok_or_else(|| no_version(&arn, &id))?;
+    commit(cx, Command::PolicyVersion(command::PolicyVersion { arn, version, delete })).await
+}
+
+pub(crate) async fn set_default_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    change_version(cx, input, false).await
+}
+
+pub(crate) async fn delete_version(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    change_version(cx, input, true).await
+}
+
+/// Returns the entities that have a policy attached or as their boundary.
+fn entities(account: &AccountState, arn: &str, usage: &str) -> BTreeSet<(EntityKind, String)> {
+    let mut all = BTreeSet::new();
+    if usage != "PermissionsBoundary" {
+        all.extend(account.entities_for(arn).map(|(kind, name)| (kind, name.to_string())));
+    }
+    if usage != "PermissionsPolicy" {
+        let users = account.users().filter(|u| u.value.boundary == arn).map(|u| &u.value.name);
+        let roles = account.roles().filter(|r| r.value.boundary == arn).map(|r| &r.value.name);
+        all.extend(users.map(|n| (EntityKind::User, n.to_ascii_lowercase())));
+        all.extend(roles.map(|n| (EntityKind::Role, n.to_ascii_lowercase())));
+    }
+    all
+}
+
+/// Returns an entity's path and list entry, or `None` if it does not exist.
+fn entity(account: &AccountState, kind: EntityKind, name: &str) -> Option<(String, Fields)> {
+    let (word, path, name, id) = match kind {
+        EntityKind::User => account
+            .user(name)
+            .map(|u| ("User", u.value.path.clone(), u.value.name.clone(), u.value.id.clone())),
+        EntityKind::Group => account
+            .group(name)
+            .map(|g| ("Group", g.value.path.clone(), g.value.name.clone(), g.value.id.clone())),
+        EntityKind::Role => account
+            .role(name)
+            .map(|r| ("Role", r.value.path.clone(), r.value.name.clone(), r.value.id.clone())),
+    }?;
+    let fields = Fields::new().with(&format!("{word}Name"), name).with(&format!("{word}Id"), id);
+    Some((path, fields))
+}
+
+pub(crate) async fn list_entities(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let arn = input.text_or_empty("PolicyArn");
+    let (_, account) = cx.read(ResourceRef::Arn(&arn)).await?;
+    find(&account, &arn)?;
+    let prefix = input.text_or_empty("PathPrefix");
+    let filter = match input.text("EntityFilter") {
+        Some("User") => Some(EntityKind::User),
+        Some("Group") => Some(EntityKind::Group),
+        Some("Role") => Some(EntityKind::Role),
+        _ => None,
+    };
+    let all = entities(&account, &arn, &input.text_or_empty("PolicyUsageFilter"))
+        .into_iter()
+        .filter(|(kind, _)| filter.is_none_or(|f| f == *kind))
+        .filter_map(|(kind, name)| {
+            let (path, fields) = entity(&account, kind, &name)?;
+            path.starts_with(&prefix)
+                .then(|| (format!("{}/{name}", list_order(kind)), (kind, name, fields)))
+        });
+    let (page, output) = paginate(cx, input, all)?;
+    let of = |wanted: EntityKind| -> Value {
+        page.iter().filter(|(kind, ..)| *kind == wanted).map(|(.., f)| f.clone()).collect()
+    };
+    let names: Value =
+        page.iter().map(|(kind, name, _)| format!("{}/{name}", kind.word())).collect();
+    let output = output
+        .with_extension("Entities", names)
+        .with("PolicyGroups", of(EntityKind::Group))
+        .with("PolicyUsers", of(EntityKind::User))
+        .with("PolicyRoles", of(EntityKind::Role));
+    Ok(output)
+}
+
+/// Returns the prefix of an entity's page key: users come first, then groups, then roles.
+fn list_order(kind: EntityKind) -> char {
+    match kind {
+        EntityKind::User => '1',
+        EntityKind::Group => '2',
+        EntityKind::Role => '3',
+    }
+}

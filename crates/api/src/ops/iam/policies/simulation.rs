@@ -1,0 +1,137 @@
+//! The policy simulator, and the listing of the condition keys that policies use.
+
+use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_model::{AccountState, EntityKind};
+use tidegate_policy::{
+    Arn, PolicySet, UnixMillis,
+    simulate::{
+        self, ContextEntry, SimulationAnswer, SimulationError, SimulationRequest, SimulationSource,
+        context_keys, principal_context_keys,
+    },
+};
+use tidegate_service::{Caller, View, denial_of_contained, general_keys};
+
+use crate::{
+    context::{Context, ResourceRef},
+    error::ApiError,
+    ops::iam::support::no_such,
+};
+
+/// The member that names the simulated entity, which the engine takes separately.
+const SOURCE: &str = "PolicySourceArn";
+/// The name of the session in which a role's policies are simulated.
+const SESSION: &str = "simulation";
+
+fn to_api_error(error: &SimulationError) -> ApiError {
+    let code = match error.code() {
+        "PolicyEvaluation" => Code::PolicyEvaluation,
+        _ => Code::InvalidInput,
+    };
+    ApiError::new(code, error.to_string())
+}
+
+fn request(input: &Fields) -> Result<SimulationRequest, ApiError> {
+    let mut json = input.to_json();
+    if let Some(members) = json.as_object_mut() {
+        members.remove(SOURCE);
+    }
+    serde_json::from_value(json).map_err(|e| ApiError::new(Code::InvalidInput, e.to_string()))
+}
+
+/// Adds the global condition keys that the request does not set, because services treat the results
+/// as decisions.
+fn add_global_keys(caller: &Caller, now: UnixMillis, request: &mut SimulationRequest) {
+    let mut known = general_keys(now);
+    if let Some(organization) = caller.organization.as_deref() {
+        known.insert("aws:PrincipalOrgID", organization.id());
+        known.insert("aws:PrincipalOrgPaths", organization.paths().to_vec());
+    }
+    let is_set = |entries: &[ContextEntry], key: &str| {
+        entries.iter().any(|entry| entry.context_key_name.eq_ignore_ascii_case(key))
+    };
+    for (key, value) in known.iter() {
+        if !is_set(&request.context_entries, key) {
+            request.context_entries.push(ContextEntry {
+                context_key_name: key.to_owned(),
+                context_key_values: value.as_slice().to_vec(),
+                context_key_type: key.ends_with("paths").then(|| "stringList".to_owned()),
+            });
+        }
+    }
+}
+
+fn output(result: &SimulationAnswer) -> Result<Fields, ApiError> {
+    Ok(Fields::from_json(&serde_json::to_value(result).map_err(ApiError::internal)?))
+}
+
+/// Returns the policies of the entity with exactly this ARN. A quarantined entity is denied
+/// everything.
+fn source(
+    cx: &Context,
+    view: &View,
+    account: &AccountState,
+    arn: &str,
+) -> Result<SimulationSource, ApiError> {
+    let invalid = || ApiError::new(Code::InvalidInput, format!("Invalid Entity Arn: {arn}"));
+    let parsed = Arn::parse(arn).map_err(|_| invalid())?;
+    if parsed.account_id() != Some(account.id()) || parsed.service() != "iam" {
+        return Err(invalid());
+    }
+    let (word, path) = parsed.resource().split_once('/').ok_or_else(invalid)?;
+    if !["user", "group", "role"].contains(&word) {
+        return Err(invalid());
+    }
+    let not_found = || no_such(word, path.rsplit('/').next().unwrap_or_default());
+    let (kind, name) = account.named(arn).ok_or_else(not_found)?;
+    let resolved = match kind {
+        EntityKind::User => account.user_resolved(name),
+        EntityKind::Role => {
+            account.role(name).and_then(|r| account.role_resolved(&r.value.id, SESSION))
+        }
+        EntityKind::Group => {
+            let identity = account.group_policies(name).ok_or_else(not_found)?;
+            let policies = PolicySet { identity, ..PolicySet::default() };
+            return Ok(SimulationSource { principal: None, policies });
+        }
+    };
+    let resolved = resolved.ok_or_else(not_found)?;
+    let mut policies = resolved.policies.clone();
+    let now = cx.now();
+    policies.identity.extend(denial_of_contained(view, account, &resolved, now));
+    Ok(SimulationSource { principal: Some(resolved.principal.clone()), policies })
+}
+
+pub(crate) async fn custom(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    cx.read(ResourceRef::Account).await?;
+    let request = request(input)?;
+    let result = simulate::custom(&request).map_err(|e| to_api_error(&e))?;
+    output(&result)
+}
+
+pub(crate) async fn principal(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let arn = input.text_or_empty(SOURCE);
+    let (view, account) = cx.read(ResourceRef::Arn(&arn)).await?;
+    let source = source(cx, &view, &account, &arn)?;
+    let mut request = request(input)?;
+    add_global_keys(cx.caller()?, cx.now(), &mut request);
+    let result = simulate::principal(&request, &source).map_err(|e| to_api_error(&e))?;
+    output(&result)
+}
+
+fn keys(names: Vec<String>) -> Fields {
+    Fields::new().with("ContextKeyNames", names.into_iter().collect::<Value>())
+}
+
+pub(crate) async fn custom_keys(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    cx.read(ResourceRef::Account).await?;
+    let names = context_keys(&input.texts("PolicyInputList")).map_err(|e| to_api_error(&e))?;
+    Ok(keys(names))
+}
+
+pub(crate) async fn principal_keys(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
+    let arn = input.text_or_empty(SOURCE);
+    let (view, account) = cx.read(ResourceRef::Arn(&arn)).await?;
+    let source = source(cx, &view, &account, &arn)?;
+    let names = principal_context_keys(&source, &input.texts("PolicyInputList"));
+    Ok(keys(names.map_err(|e| to_api_error(&e))?))
+}

@@ -1,0 +1,172 @@
+//! Finds the policies that grant an entity access, and the identities that a last-accessed report
+//! covers.
+
+use std::sync::Arc;
+
+use tidegate_aws_protocol::{Code, Fields};
+use tidegate_model::{AccountState, EntityKind};
+use tidegate_policy::{Arn, PolicyDocument, PolicyKind, aws_managed};
+
+use crate::{error::ApiError, ops::iam::support::no_such};
+
+/// The entity or policy that a report is about.
+pub(crate) enum Target {
+    /// A user, group or role, by its name in lower case.
+    Entity(EntityKind, String),
+    /// A managed policy, by its ARN.
+    Policy(String),
+}
+
+/// A user or role in a report.
+pub(crate) struct Identity {
+    pub(crate) arn: String,
+    pub(crate) name: String,
+    pub(crate) kind: &'static str,
+    pub(crate) id: String,
+    pub(crate) path: String,
+}
+
+/// A policy of an entity: its entry in a report, and its parsed document.
+pub(crate) struct GrantingPolicy {
+    pub(crate) fields: Fields,
+    pub(crate) document: PolicyDocument,
+}
+
+/// Resolves the ARN of a user, group, role or policy.
+///
+/// # Errors
+/// `InvalidInput` for any other ARN; `NoSuchEntity` if it does not exist.
+pub(crate) fn target(account: &AccountState, arn: &str) -> Result<Target, ApiError> {
+    let invalid = || ApiError::new(Code::InvalidInput, format!("Invalid ARN: {arn}"));
+    let parsed = Arn::parse(arn).map_err(|_| invalid())?;
+    if parsed.service() != "iam" {
+        return Err(invalid());
+    }
+    let (word, path) = parsed.resource().split_once('/').ok_or_else(invalid)?;
+    match word {
+        "user" | "group" | "role" => account
+            .named(arn)
+            .map(|(kind, name)| Target::Entity(kind, name.to_owned()))
+            .ok_or_else(|| no_such(word, path.rsplit('/').next().unwrap_or_default())),
+        "policy" => {
+            let exists = account.policy(arn).is_some() || aws_managed::find(arn).is_some();
+            exists.then(|| Target::Policy(arn.to_owned())).ok_or_else(|| {
+                ApiError::new(Code::NoSuchEntity, format!("Policy {arn} was not found."))
+            })
+        }
+        _ => Err(invalid()),
+    }
+}
+
+fn managed_document(account: &AccountState, arn: &str) -> Option<PolicyDocument> {
+    let own = account.policy(arn).and_then(|p| p.versions.get(&p.meta.default_version));
+    let text = match own {
+        Some(version) => version.document.clone(),
+        None => aws_managed::find(arn)?.document.to_string(),
+    };
+    PolicyDocument::parse(&text, PolicyKind::Identity).ok()
+}
+
+/// Returns an entity's inline and attached policies.
+fn policies_of(account: &AccountState, kind: EntityKind, name: &str) -> Vec<GrantingPolicy> {
+    let canonical_name = match kind {
+        EntityKind::User => account.user(name).map(|u| u.value.name.clone()),
+        EntityKind::Group => account.group(name).map(|g| g.value.name.clone()),
+        EntityKind::Role => account.role(name).map(|r| r.value.name.clone()),
+    };
+    let inline = account.inline(kind, name).filter_map(|policy| {
+        let document = PolicyDocument::parse(&policy.document, PolicyKind::Identity).ok()?;
+        let fields = Fields::new()
+            .with("PolicyName", &*policy.name)
+            .with("PolicyType", "INLINE")
+            .with("EntityType", entity_type(kind))
+            .with("EntityName", canonical_name.as_deref().unwrap_or(name));
+        Some(GrantingPolicy { fields, document })
+    });
+    let attached = account.attached(kind, name).filter_map(|arn: &Arc<str>| {
+        let document = managed_document(account, arn)?;
+        let fields = Fields::new()
+            .with("PolicyName", arn.rsplit('/').next().unwrap_or_default())
+            .with("PolicyType", "MANAGED")
+            .with("PolicyArn", &**arn);
+        Some(GrantingPolicy { fields, document })
+    });
+    inline.chain(attached).collect()
+}
+
+/// Returns an entity's policies, including those of a user's groups.
+pub(crate) fn policies(account: &AccountState, target: &Target) -> Vec<GrantingPolicy> {
+    match target {
+        Target::Entity(kind, name) => {
+            let mut all = policies_of(account, *kind, name);
+            if *kind == EntityKind::User {
+                for group in account.groups_of(name) {
+                    all.extend(policies_of(account, EntityKind::Group, group));
+                }
+            }
+            all
+        }
+        Target::Policy(_) => Vec::new(),
+    }
+}
+
+/// Returns the policy documents that a report covers.
+pub(crate) fn documents(account: &AccountState, target: &Target) -> Vec<PolicyDocument> {
+    match target {
+        Target::Policy(arn) => managed_document(account, arn).into_iter().collect(),
+        Target::Entity(..) => policies(account, target).into_iter().map(|p| p.document).collect(),
+    }
+}
+
+fn identity(account: &AccountState, kind: EntityKind, name: &str) -> Option<Identity> {
+    let (name, path, id) = match kind {
+        EntityKind::User => {
+            let user = &account.user(name)?.value;
+            (&user.name, &user.path, &user.id)
+        }
+        EntityKind::Role => {
+            let role = &account.role(name)?.value;
+            (&role.name, &role.path, &role.id)
+        }
+        EntityKind::Group => return None,
+    };
+    Some(Identity {
+        arn: account.arn(kind, path, name),
+        name: name.clone(),
+        kind: entity_type(kind),
+        id: id.clone(),
+        path: path.clone(),
+    })
+}
+
+/// Returns the users and roles that a report covers: the entity itself, a group's members, or those
+/// that a policy is attached to.
+pub(crate) fn entities(account: &AccountState, target: &Target) -> Vec<Identity> {
+    let members = |group: &str| {
+        let users: Vec<_> = account.members_of(group).map(ToString::to_string).collect();
+        users.into_iter().map(|u| (EntityKind::User, u))
+    };
+    let mut named: Vec<(EntityKind, String)> = match target {
+        Target::Entity(EntityKind::Group, name) => members(name).collect(),
+        Target::Entity(kind, name) => vec![(*kind, name.clone())],
+        Target::Policy(arn) => account
+            .entities_for(arn)
+            .flat_map(|(kind, name)| match kind {
+                EntityKind::Group => members(name).collect::<Vec<_>>(),
+                kind => vec![(kind, name.to_string())],
+            })
+            .collect(),
+    };
+    named.sort();
+    named.dedup();
+    named.into_iter().filter_map(|(kind, name)| identity(account, kind, &name)).collect()
+}
+
+/// Returns an entity's type as reports spell it.
+pub(crate) fn entity_type(kind: EntityKind) -> &'static str {
+    match kind {
+        EntityKind::User => "USER",
+        EntityKind::Group => "GROUP",
+        EntityKind::Role => "ROLE",
+    }
+}

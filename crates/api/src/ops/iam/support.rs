@@ -1,0 +1,176 @@
+//! Helpers that the IAM and STS handlers share: commits, pagination, names and errors.
+
+use tidegate_aws_protocol::{Code, Fields, Value};
+use tidegate_model::{
+    AccountState, Command, EntityKind, ResourceKind,
+    resource::{Body, Change, ChangeResource, Resource, holder},
+};
+use tidegate_service::Reason;
+
+use crate::{
+    context::{CommitResult, Context, ResourceRef},
+    error::ApiError,
+};
+
+/// Returns a clone of the `$variant` of a commit's reply, or an internal error if it is another.
+macro_rules! reply {
+    ($committed:expr, $variant:ident) => {
+        match &$committed.reply.reply {
+            Some(tidegate_model::Reply::$variant(value)) => Ok(value.clone()),
+            _ => Err($crate::error::ApiError::internal("a command returned an unexpected reply")),
+        }
+    };
+}
+pub(crate) use reply;
+
+/// Commits a command whose operation has no output.
+pub(crate) async fn commit(cx: &Context, command: Command) -> Result<Fields, ApiError> {
+    cx.commit(command).await?;
+    Ok(Fields::new())
+}
+
+/// Handles a failed precondition that an earlier attempt of the same request could have caused.
+/// Returns that attempt's result if there was one, and `error` otherwise.
+///
+/// Only the Raft group has the idempotency records, so `command` is submitted to it. It must have
+/// the fingerprint of the original command, and the state machine must reject it unless it is a
+/// replay or the precondition holds after all.
+pub(crate) async fn replay_or(
+    cx: &Context,
+    command: Command,
+    error: ApiError,
+) -> Result<CommitResult, ApiError> {
+    if !cx.is_retryable() {
+        return Err(error);
+    }
+    cx.commit(command).await.map_err(|failure| match failure.reason {
+        Reason::NoQuorum | Reason::NotReady | Reason::NotYetPropagated | Reason::UnknownOutcome => {
+            failure.into()
+        }
+        _ => error,
+    })
+}
+
+/// Returns the command that changes a resource.
+pub(crate) fn change_resource(kind: ResourceKind, name: String, change: Change) -> Command {
+    Command::ChangeResource(ChangeResource::new(kind, name, change))
+}
+
+/// Returns a resource without an id, path or tags.
+pub(crate) fn new_resource(name: &str, body: Body) -> Resource {
+    Resource { name: name.to_owned(), body: Some(body), ..Resource::default() }
+}
+
+/// Returns the request's `UserName`, or else the caller's; empty if the caller is not a user.
+pub(crate) fn user_or_caller(cx: &Context, input: &Fields) -> Result<String, ApiError> {
+    let own = cx.caller()?.resolved.principal.username.as_deref();
+    let named = input.text("UserName").filter(|name| !name.is_empty());
+    Ok(named.or(own).unwrap_or_default().to_owned())
+}
+
+/// Returns the input member that names an entity of `kind`.
+pub(crate) fn name_member(kind: EntityKind) -> &'static str {
+    match kind {
+        EntityKind::User => "UserName",
+        EntityKind::Group => "GroupName",
+        EntityKind::Role => "RoleName",
+    }
+}
+
+/// Returns the resource on which reads of an entity are authorized.
+pub(crate) fn entity_ref(kind: EntityKind, name: &str) -> ResourceRef<'_> {
+    match kind {
+        EntityKind::User => ResourceRef::User(name),
+        EntityKind::Group => ResourceRef::Group(name),
+        EntityKind::Role => ResourceRef::Role(name),
+    }
+}
+
+/// Returns a random id in the format of a UUID.
+pub(crate) fn random_uuid(cx: &Context) -> String {
+    let id = hex::encode(cx.random_id());
+    [0..8, 8..12, 12..16, 16..20, 20..32].map(|range| id.get(range).unwrap_or_default()).join("-")
+}
+
+/// Returns an output with one page of `items` under `member`. The items must be sorted by key.
+pub(crate) fn page(
+    cx: &Context,
+    input: &Fields,
+    member: &str,
+    items: impl Iterator<Item = (String, Value)>,
+) -> Result<Fields, ApiError> {
+    let (page, output) = paginate(cx, input, items)?;
+    Ok(output.with(member, Value::List(page)))
+}
+
+/// Like [`page`], but converts only the items that are on the page.
+pub(crate) fn page_with<T>(
+    cx: &Context,
+    input: &Fields,
+    member: &str,
+    items: impl Iterator<Item = (String, T)>,
+    convert: impl FnMut(T) -> Fields,
+) -> Result<Fields, ApiError> {
+    let (page, output) = paginate(cx, input, items)?;
+    Ok(output.with(member, page.into_iter().map(convert).collect::<Value>()))
+}
+
+/// Returns the page that `Marker` and `MaxItems` select, and an output with `IsTruncated` and the
+/// next `Marker`.
+pub(crate) fn paginate<T>(
+    cx: &Context,
+    input: &Fields,
+    items: impl Iterator<Item = (String, T)>,
+) -> Result<(Vec<T>, Fields), ApiError> {
+    // Set for gRPC responses that have no page token.
+    if input.extension("Unpaged").is_some() {
+        let all = items.map(|(_, item)| item).collect();
+        return Ok((all, Fields::new().with("IsTruncated", false)));
+    }
+    let size = input.integer("MaxItems").and_then(|n| u32::try_from(n).ok()).unwrap_or(0);
+    let marker = input.text("Marker").unwrap_or_default();
+    let (page, next) =
+        cx.page(size, marker, items).map_err(|_| ApiError::invalid("Invalid Marker."))?;
+    Ok((page, Fields::new().with("IsTruncated", !next.is_empty()).with_text("Marker", &next)))
+}
+
+/// Returns AWS's `NoSuchEntity` error for a user, group, role or inline policy.
+pub(crate) fn no_such(kind: &str, name: &str) -> ApiError {
+    ApiError::new(Code::NoSuchEntity, format!("The {kind} with name {name} cannot be found."))
+}
+
+/// Returns AWS's `NoSuchEntity` error for a resource.
+pub(crate) fn not_found(kind: ResourceKind, name: &str) -> ApiError {
+    let message = match kind {
+        ResourceKind::OidcProvider | ResourceKind::SamlProvider => {
+            format!("{} not found for {name}", kind.title())
+        }
+        ResourceKind::LoginProfile => format!("Login Profile for User {name} cannot be found."),
+        ResourceKind::ServerCertificate => {
+            format!("The Server Certificate with name {name} cannot be found.")
+        }
+        ResourceKind::ServiceCredential => format!("No such credential {} exists", holder(name).1),
+        ResourceKind::SigningCertificate => {
+            format!("The Certificate with id {} cannot be found.", holder(name).1)
+        }
+        kind if kind.is_held() => {
+            format!("The {} with id {} cannot be found.", kind.title(), holder(name).1)
+        }
+        _ => format!("{} {name} cannot be found.", kind.title()),
+    };
+    ApiError::new(Code::NoSuchEntity, message)
+}
+
+/// Fails with `NoSuchEntity` unless the entity exists.
+pub(crate) fn check_exists(
+    account: &AccountState,
+    kind: EntityKind,
+    name: &str,
+) -> Result<(), ApiError> {
+    let exists = match kind {
+        EntityKind::User => account.user(name).is_some(),
+        EntityKind::Group => account.group(name).is_some(),
+        EntityKind::Role => account.role(name).is_some(),
+    };
+    if exists { Ok(()) } else { Err(no_such(kind.word(), name)) }
+}

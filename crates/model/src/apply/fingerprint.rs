@@ -1,0 +1,124 @@
+//! Reduces a command to what the client sent, so that a retry has the same fingerprint.
+
+use super::people;
+use crate::{
+    Command,
+    resource::{Body, Change, ChangeResource, holder},
+};
+
+impl Command {
+    /// Clears the values that the serving node generated or looked up.
+    pub(crate) fn forget_drawn(&mut self) {
+        match self {
+            Self::CreateUser(c) => c.id.clear(),
+            Self::CreateGroup(c) => c.id.clear(),
+            Self::CreateRole(c) => {
+                c.id.clear();
+                c.principals.clear();
+            }
+            Self::UpdateRole(c) => c.principals.clear(),
+            Self::CreatePolicy(c) => c.id.clear(),
+            Self::CreateAccessKey(c) => {
+                c.id.clear();
+                c.sealed_secret.clear();
+            }
+            Self::ChangeResource(c) => clear_resource(c),
+            Self::CreateServiceLinkedRole(c) => c.id.clear(),
+            Self::DeleteServiceLinkedRole(c) => c.task.clear(),
+            // The serving node generates the keys and chooses the issuer URL.
+            Self::ChangeOutbound(c) => {
+                c.keys.clear();
+                c.issuer.clear();
+            }
+            Self::ChangePassword(c) => {
+                c.hash.clear();
+                c.old_hash.clear();
+            }
+            Self::ChangeSignIn(c) => people::forget_drawn(c),
+            Self::ReserveAccount(c) => {
+                if let Some(placement) = c.placement.as_mut() {
+                    placement.root_key = None;
+                    placement.account = 0;
+                    placement.group = 0;
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+fn clear_resource(command: &mut ChangeResource) {
+    let is_create = matches!(command.change, Some(Change::Create(_)));
+    let Some(Change::Create(new) | Change::Update(new)) = &mut command.change else { return };
+    new.id.clear();
+    // The length of the part of the name that the client chose.
+    let chosen =
+        match &new.body {
+            Some(Body::Instance(_) | Body::AccessReport(_)) => 0,
+            Some(
+                Body::ServiceCredential(_) | Body::SigningCertificate(_) | Body::SshPublicKey(_),
+            ) if is_create => holder(&command.name).0.len(),
+            _ => command.name.len(),
+        };
+    if chosen < command.name.len() {
+        command.name.truncate(chosen);
+        new.name.clear();
+    }
+    match &mut new.body {
+        Some(Body::AuditSink(sink)) => sink.sealed.clear(),
+        Some(Body::Instance(instance)) => instance.secret_hash.clear(),
+        Some(Body::LoginProfile(login)) => login.hash.clear(),
+        Some(Body::MfaDevice(device)) => device.sealed_seed.clear(),
+        // Comes from the metadata or, if that has no expiry, from the clock.
+        Some(Body::SamlProvider(provider)) => provider.valid_until = 0,
+        Some(Body::ServiceCredential(credential)) => {
+            credential.hash.clear();
+            credential.user_name.clear();
+            credential.expires = 0;
+        }
+        _ => {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::resource::{
+        AccessReport, Resource, SamlProvider, ServiceCredential, SigningCertificate, SshPublicKey,
+    };
+
+    fn cleared(change: fn(Resource) -> Change, name: &str, body: &Body) -> Command {
+        let new = Resource { name: name.into(), body: Some(body.clone()), ..Resource::default() };
+        let mut command =
+            Command::ChangeResource(ChangeResource::new(body.kind(), name.into(), change(new)));
+        command.forget_drawn();
+        command
+    }
+
+    #[test]
+    fn generated_ids_are_ignored_but_owners_and_existing_ids_are_not() {
+        for body in [
+            Body::ServiceCredential(ServiceCredential::default()),
+            Body::SigningCertificate(SigningCertificate::default()),
+            Body::SshPublicKey(SshPublicKey::default()),
+        ] {
+            let create = |name| cleared(Change::Create, name, &body);
+            assert_eq!(create("ada/1"), create("ada/2"));
+            assert_ne!(create("ada/1"), create("bob/1"));
+            let update = |name| cleared(Change::Update, name, &body);
+            assert_ne!(update("ada/1"), update("ada/2"));
+        }
+        let report =
+            |job| cleared(Change::Create, job, &Body::AccessReport(AccessReport::default()));
+        assert_eq!(report("1"), report("2"));
+    }
+
+    #[test]
+    fn the_default_expiry_of_saml_metadata_is_ignored() {
+        let provider = |valid_until| {
+            let body = Body::SamlProvider(SamlProvider { metadata: "m".into(), valid_until });
+            cleared(Change::Create, "idp", &body)
+        };
+        assert_eq!(provider(1), provider(2));
+    }
+}

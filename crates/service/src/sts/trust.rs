@@ -1,0 +1,140 @@
+//! Evaluates a role's trust policy for an IAM principal.
+//!
+//! `AssumeRole` and the decision API both use this module, so they cannot disagree.
+
+use std::sync::Arc;
+
+use tidegate_authn::SessionAttributes;
+use tidegate_model::{AccountState, EntityKind, record::Role, region::Subject};
+use tidegate_policy::{
+    AccountId, Action, Arn, Budget, CompiledPolicy, Context, Decision, Organization, PolicySet,
+    PolicySource, Principal, Request, ResourceFacts, UnixMillis,
+};
+
+use crate::{
+    ServiceError, View,
+    standing::{contained, refusal},
+    trusted::is_borrowed,
+};
+
+/// The action that every `AssumeRole` request requires.
+pub(crate) const ASSUME_ROLE: &str = "sts:AssumeRole";
+const TAG_SESSION: &str = "sts:TagSession";
+const SET_SOURCE_IDENTITY: &str = "sts:SetSourceIdentity";
+/// The actions that `AssumeRole` evaluates against a trust policy.
+pub(crate) const TRUST_ACTIONS: [&str; 3] = [ASSUME_ROLE, TAG_SESSION, SET_SOURCE_IDENTITY];
+
+/// Returns the actions that creating a session with `attributes` requires, in the order in which
+/// they are checked. Inherited attributes count: each role in a chain must accept them.
+pub(crate) fn required_actions(attributes: &SessionAttributes) -> Vec<&'static str> {
+    let mut actions = vec![ASSUME_ROLE];
+    actions.extend((!attributes.tags.is_empty()).then_some(TAG_SESSION));
+    actions.extend((!attributes.source_identity.is_empty()).then_some(SET_SOURCE_IDENTITY));
+    actions
+}
+
+/// Returns true if `decision` allows, and a trust policy is among the policies that do.
+pub(crate) fn is_granted(decision: &Decision) -> bool {
+    let mut sources = decision.statements.iter().map(|statement| statement.policy.source());
+    decision.is_allowed() && sources.any(|source| matches!(source, PolicySource::Trust(_)))
+}
+
+/// The role that a principal wants to assume.
+pub(crate) struct TargetRole<'a> {
+    /// The role's account.
+    pub(crate) state: &'a AccountState,
+    pub(crate) role: &'a Role,
+    arn: &'a str,
+    trust: Arc<CompiledPolicy>,
+}
+
+impl<'a> TargetRole<'a> {
+    /// Finds the role whose ARN is exactly `arn`, for a principal of `account`. Returns `None`,
+    /// without saying why, if there is no role that the principal could assume.
+    ///
+    /// # Errors
+    /// The principal's own account is unavailable at this node.
+    pub(crate) fn find(
+        view: &'a View,
+        account: AccountId,
+        principal: &Principal,
+        arn: &'a str,
+    ) -> Result<Option<Self>, ServiceError> {
+        let Some(owner) = Arn::parse(arn).ok().and_then(|arn| arn.account_id()) else {
+            return Ok(None);
+        };
+        let state: &AccountState = match view.account(owner) {
+            Ok(state) => state,
+            Err(error) if owner == account => return Err(error),
+            Err(_) => return Ok(None),
+        };
+        let find = || {
+            let (EntityKind::Role, name) = state.named(arn)? else { return None };
+            let role = &state.role(name)?.value;
+            if owner != account && is_borrowed(view, role, account, &principal.entity_id) {
+                return None;
+            }
+            Some(Self { state, role, arn, trust: state.trust(&role.name)? })
+        };
+        Ok(find())
+    }
+
+    /// Combines the role's trust policy and tags with a principal's policies and request context.
+    pub(crate) fn check(
+        &self,
+        principal: &'a Principal,
+        policies: &PolicySet,
+        mut context: Context,
+        organization: Option<Arc<Organization>>,
+    ) -> TrustCheck<'a> {
+        let mut tags = Vec::new();
+        for tag in &self.role.tags {
+            context.insert(&format!("iam:ResourceTag/{}", tag.key), tag.value.as_str());
+            tags.push((tag.key.as_str().into(), tag.value.as_str().into()));
+        }
+        TrustCheck {
+            policies: PolicySet { resource: Some(Arc::clone(&self.trust)), ..policies.clone() },
+            principal,
+            role_arn: self.arn,
+            role_account: self.state.id(),
+            facts: ResourceFacts { organization, tags, ..ResourceFacts::default() },
+            context,
+        }
+    }
+
+    /// Fails with `Quarantined` if the role or its account is quarantined.
+    pub(crate) fn check_not_quarantined(
+        &self,
+        view: &View,
+        now: UnixMillis,
+    ) -> Result<(), ServiceError> {
+        let (account, entity) = (self.state.id().as_u64(), self.role.id.as_str());
+        let subject = Subject { account, root: false, entity, access_key: "", lineage: &[] };
+        contained(view, self.state, &subject, now).map_or(Ok(()), |found| Err(refusal(found)))
+    }
+}
+
+/// The inputs for evaluating one principal's attempt to assume one role.
+pub(crate) struct TrustCheck<'a> {
+    /// The principal's policies, with the trust policy as the resource policy.
+    pub(crate) policies: PolicySet,
+    principal: &'a Principal,
+    role_arn: &'a str,
+    role_account: AccountId,
+    facts: ResourceFacts,
+    context: Context,
+}
+
+impl TrustCheck<'_> {
+    /// Returns the request to evaluate [`Self::policies`] against.
+    pub(crate) fn request<'r>(&'r self, action: &'r Action, budget: Budget<'r>) -> Request<'r> {
+        Request {
+            resource_account: Some(self.role_account),
+            resource_facts: Some(&self.facts),
+            // All accounts of a cluster belong to one organization.
+            organization: self.facts.organization.as_deref(),
+            budget,
+            ..Request::new(self.principal, action, self.role_arn, &self.context)
+        }
+    }
+}
