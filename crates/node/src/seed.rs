@@ -1,6 +1,9 @@
-//! Puts accounts with chosen ids and keys into a cluster in development mode: what test suites begin from.
+//! Loads accounts with fixed IDs and keys into a development cluster, for test suites.
 
 use futures::future::try_join_all;
+use tidegate_authn::{Secret, hash_password};
+use tidegate_cluster::Cluster;
+use tidegate_controllers::bootstrap::system;
 use tidegate_model::{
     Command, Envelope,
     command::{
@@ -9,43 +12,44 @@ use tidegate_model::{
     record::AccountPlacement,
     sign_in::{ChangeSignIn, SignInChange},
 };
+use tidegate_net::{blocking, platform::random_id};
 use tidegate_policy::AccountId;
 use tidegate_replica::{Clock, GroupId};
 use tidegate_service::{Reason, ServiceError};
 
-use tidegate_api::passwords;
-use tidegate_cluster::cluster::Cluster;
-use tidegate_controllers::bootstrap::system;
-
-/// Commands of one log entry: with documents of the largest size they stay below what an entry may hold.
+/// Commands per log entry. Even with the largest documents, they fit the entry size limit.
 const COMMANDS_MAX: usize = 32;
 
-/// An access key with a chosen id and secret.
+/// An access key with a fixed ID and secret.
 #[derive(Clone)]
-pub struct PlantedKey {
-    /// Whose; empty: of the root user.
+pub struct SeedKey {
+    /// The owner's user name, or empty for the root user.
     pub user: String,
-    /// Its id.
+    /// The access key ID.
     pub id: String,
-    /// Its secret.
+    /// The secret access key.
     pub secret: String,
 }
 
-impl core::fmt::Debug for PlantedKey {
+impl core::fmt::Debug for SeedKey {
     fn fmt(&self, f: &mut core::fmt::Formatter<'_>) -> core::fmt::Result {
-        f.debug_struct("PlantedKey").field("id", &self.id).finish_non_exhaustive()
+        f.debug_struct("SeedKey").field("id", &self.id).finish_non_exhaustive()
     }
 }
 
-/// An account with what is in it.
+/// An account and its initial contents.
 #[derive(Clone, Debug)]
-pub struct Planted {
-    /// Its number, name, e-mail address and partition. One that is there already keeps its own.
+pub struct SeedAccount {
+    /// The account's ID, name, email address and partition. An existing account keeps its own.
     pub account: AccountPlacement,
-    /// What makes its entities, in order.
+    /// The commands that create the account's entities, in order.
     pub commands: Vec<Command>,
-    /// Keys of users that those make, and of the root user.
-    pub keys: Vec<PlantedKey>,
+    /// The access keys of those users and of the root user.
+    pub keys: Vec<SeedKey>,
+}
+
+fn internal(error: impl core::fmt::Display) -> ServiceError {
+    ServiceError::new(Reason::Internal, error.to_string())
 }
 
 fn envelope(account: u64, command: Command) -> Envelope {
@@ -62,42 +66,42 @@ async fn propose(
     for commands in commands.chunks(COMMANDS_MAX) {
         let batch = Command::Batch(Batch { commands: commands.to_vec() });
         let mut batch = envelope(account, batch);
-        // What is tried again within the call is then known for the same.
-        batch.request_id = tidegate_api::context::request_id(cluster, String::new());
-        (index, _) = cluster.propose(group, &batch, cluster.patience()).await?;
+        // The idempotency key makes retries within the proposal safe.
+        batch.request_id = format!("seed-{}", hex::encode(random_id(cluster.platform.as_ref())));
+        (index, _) = cluster.propose(group, &batch, cluster.wait_max()).await?;
     }
     Ok(Clock::from_iter([(cluster.origin(group), index)]))
 }
 
-fn create_key(cluster: &Cluster, account: u64, key: &PlantedKey) -> Result<Envelope, ServiceError> {
+fn create_key(cluster: &Cluster, account: u64, key: &SeedKey) -> Result<Envelope, ServiceError> {
     let sealed_secret = cluster.seal_secret(&key.id, key.secret.as_bytes())?;
     let create = CreateAccessKey { user: key.user.clone(), id: key.id.clone(), sealed_secret };
     Ok(envelope(account, Command::CreateAccessKey(create)))
 }
 
-/// What an account's group has to do.
-fn in_group(cluster: &Cluster, planted: &Planted) -> Result<Vec<Envelope>, ServiceError> {
-    let placement = &planted.account;
+/// Returns the commands for the account's Raft group.
+fn group_commands(cluster: &Cluster, seed: &SeedAccount) -> Result<Vec<Envelope>, ServiceError> {
+    let placement = &seed.account;
     let init = Command::InitAccount(InitAccount {
         name: placement.name.clone(),
         email: placement.email.clone(),
         root_key: None,
         partition: placement.partition.clone(),
     });
-    let commands = core::iter::once(init).chain(planted.commands.iter().cloned());
+    let commands = core::iter::once(init).chain(seed.commands.iter().cloned());
     let mut all: Vec<_> = commands.map(|c| envelope(placement.account, c)).collect();
-    for key in &planted.keys {
+    for key in &seed.keys {
         all.push(create_key(cluster, placement.account, key)?);
     }
     Ok(all)
 }
 
-/// What the directory has to do.
-fn in_directory(planted: &[Planted], is_there: impl Fn(u64) -> bool) -> Vec<Envelope> {
+/// Returns the commands for the directory.
+fn directory_commands(seed: &[SeedAccount], exists: impl Fn(u64) -> bool) -> Vec<Envelope> {
     let mut all = Vec::new();
-    for Planted { account, keys, .. } in planted {
+    for SeedAccount { account, keys, .. } in seed {
         let number = account.account;
-        if !is_there(number) {
+        if !exists(number) {
             let placement = Some(account.clone());
             all.push(Command::ReserveAccount(ReserveAccount { placement }));
             all.push(Command::ActivateAccount(ActivateAccount { account: number }));
@@ -110,18 +114,19 @@ fn in_directory(planted: &[Planted], is_there: impl Fn(u64) -> bool) -> Vec<Enve
     all.into_iter().map(|command| envelope(0, command)).collect()
 }
 
-/// Makes accounts with all that is in them. Nobody knows them before they are whole. Gives a token that covers them.
-///
-/// # Errors
-/// The cluster is not in development mode, or a command is refused: then some accounts may be there, and the cluster is to be begun anew.
-pub(crate) async fn plant(cluster: &Cluster, planted: &[Planted]) -> Result<String, ServiceError> {
+/// Creates the accounts and returns a consistency token that covers them. The directory is updated
+/// last, so an account is not visible until it is complete.
+pub(crate) async fn accounts(
+    cluster: &Cluster,
+    seed: &[SeedAccount],
+) -> Result<String, ServiceError> {
     let view = cluster.views.load();
     if !view.directory.cluster().is_some_and(|c| c.development) {
         let message = "accounts are planted only in a cluster that was created in development mode";
         return Err(ServiceError::new(Reason::DevelopmentOnly, message));
     }
     let mut tasks = Vec::new();
-    for account in planted {
+    for account in seed {
         let number = account.account.account;
         let id = AccountId::from_u64(number)
             .map_err(|e| ServiceError::new(Reason::ValidationError, e.to_string()))?;
@@ -132,22 +137,22 @@ pub(crate) async fn plant(cluster: &Cluster, planted: &[Planted]) -> Result<Stri
         let no_group =
             || ServiceError::new(Reason::NotReady, "the cluster has no group of accounts");
         let group = group.ok_or_else(no_group)?;
-        let commands = in_group(cluster, account)?;
+        let commands = group_commands(cluster, account)?;
         tasks.push(async move { propose(cluster, group, number, &commands).await });
     }
     let mut positions = Clock::default();
     for reached in try_join_all(tasks).await? {
         positions.join(&reached);
     }
-    let is_there = |number: u64| view.directory.accounts().any(|a| a.account == number);
-    let commands = in_directory(planted, is_there);
+    let exists = |number: u64| view.directory.accounts().any(|a| a.account == number);
+    let commands = directory_commands(seed, exists);
     if !commands.is_empty() {
         positions.join(&propose(cluster, GroupId::DIRECTORY, 0, &commands).await?);
     }
     cluster.token(&view, positions)
 }
 
-/// Gives the operator's root user a first password, in development mode. One that it has stays.
+/// Sets the password of the operator's root user, in development mode, unless it has one.
 pub(crate) async fn root_password(cluster: &Cluster, password: &str) -> Result<(), ServiceError> {
     let view = cluster.views.load();
     let operator = view
@@ -160,9 +165,13 @@ pub(crate) async fn root_password(cluster: &Cluster, password: &str) -> Result<(
     if state.password("").is_some() {
         return Ok(());
     }
-    let change = Some(SignInChange::SetRootPassword(
-        passwords::hash(cluster, state, "", password, 0).await?,
-    ));
+    if let Some(violation) = state.password_violation("", password) {
+        return Err(ServiceError::new(Reason::PasswordPolicyViolation, violation));
+    }
+    let platform = cluster.platform.as_ref();
+    let (password, salt) = (Secret::new(password.to_owned()), random_id(platform));
+    let hash = blocking::run(platform, move || hash_password(&password, &salt)).await;
+    let change = Some(SignInChange::SetRootPassword(hash.map_err(internal)?.map_err(internal)?));
     let command = envelope(
         operator.as_u64(),
         Command::ChangeSignIn(ChangeSignIn { user: String::new(), change }),

@@ -142,7 +142,7 @@ async fn measure(binary: &Path, records: u64, args: &Args) -> Result<(), Failure
     let folder = tempfile::tempdir()?;
     let mut cluster = Cluster::lay_out(binary, folder.path())?;
     cluster.keep(&[1])?;
-    tidegate_node::init_data_directory(&folder.path().join("n1/store"))?;
+    tidegate_store::init_data_directory(&folder.path().join("n1/store"))?;
     let file = folder.path().join("n1/store/trail.sqlite");
     fill(&file, records, args.block)?;
     let bytes = file.metadata()?.len() / records;

@@ -4,7 +4,7 @@ use std::{fs, path::PathBuf, pin::Pin};
 
 use futures::{Stream, StreamExt};
 use prost::Message;
-use tidegate_node::config::NodeConfig;
+use tidegate_cluster::config::NodeConfig;
 use tidegate_proto::decision::v1::{
     AuthorizeRequest, AuthorizeResponse, AuthorizeStreamRequest, AuthorizeStreamResponse,
     BatchAuthorizeRequest, BatchAuthorizeResponse, ExplainRequest, ExplainResponse,

@@ -4,12 +4,10 @@
 use std::{collections::BTreeMap, fs, path::Path, sync::Arc, time::Duration};
 
 use tidegate_client::Client;
-use tidegate_node::{
-    Node,
-    config::NodeConfig,
-    link::{Link, Region},
-    platform::TokioPlatform,
-};
+use tidegate_cluster::config::NodeConfig;
+use tidegate_net::fault_injection::{Link, Region};
+use tidegate_net::platform::TokioPlatform;
+use tidegate_node::Node;
 use tidegate_proto::{
     iam::v1::{CreateUserRequest, PutUserPolicyRequest, iam_service_client::IamServiceClient},
     propagation::v1::{

@@ -181,7 +181,7 @@ async fn transfer_all(cluster: &Cluster, view: &View, status: &Status) {
         match transfer_leader_here(cluster, group, successor).await {
             Ok(leader) => tracing::info!(%group, ?leader, "a group is handed over"),
             Err(error) => {
-                tracing::info!(%group, %successor, error, "a group is not handed over yet")
+                tracing::info!(%group, %successor, error, "a group is not handed over yet");
             }
         }
     });

@@ -13,7 +13,7 @@ use tidegate_model::{
     record::User,
     region::{Quarantine, RegionKey, Target, target_kind},
 };
-use tidegate_node::platform::{Platform as _, TokioPlatform};
+use tidegate_net::platform::{Platform as _, TokioPlatform};
 use tidegate_proto::peer::v1::{GossipRequest, Hello, Lane, gossip_request::Frame as Sent};
 use tidegate_replica::{Dot, Frame, GroupId, Message, NodeId, Origin, Record, Stamp};
 use tonic::Code;

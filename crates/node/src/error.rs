@@ -1,0 +1,96 @@
+//! The reasons why a node fails to start or has to stop.
+
+use tidegate_cluster::{OpenError, config::ConfigError};
+use tidegate_controllers::ControllerError;
+use tidegate_net::tls::TlsError;
+use tidegate_replica::{GroupId, NodeId};
+use tidegate_store::StoreError;
+
+use crate::supervisor::TaskFailure;
+
+/// The reason why a running node must be stopped.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum NodeFailure {
+    /// The disk failed, or stored data is corrupt.
+    #[error("its store can't be relied on: {0}")]
+    Store(StoreError),
+    /// A supervised task failed. This is always a bug.
+    #[error(transparent)]
+    Task(TaskFailure),
+}
+
+/// The reason why a node did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum StartError {
+    /// The configuration is invalid.
+    #[error("the configuration can't be used")]
+    Config(#[from] ConfigError),
+    /// A certificate or its key is unusable.
+    #[error(transparent)]
+    Tls(#[from] TlsError),
+    /// A key is unusable, or the store belongs to another node.
+    #[error(transparent)]
+    Open(OpenError),
+    /// The store failed.
+    #[error("the store can't be opened")]
+    Store(#[from] StoreError),
+    /// The audit log could not be opened.
+    #[error(transparent)]
+    AuditLog(#[from] tidegate_audit_log::OpenError),
+    /// A listener could not be bound.
+    #[error("`{address}` can't be listened on")]
+    Listen {
+        /// The configured address.
+        address: String,
+        /// The cause.
+        source: std::io::Error,
+    },
+    /// The node's Raft groups could not be started.
+    #[error(transparent)]
+    Topology(ControllerError),
+    /// A Raft group uses a newer apply version than this build supports.
+    #[error(
+        "{group} is applied by version {version}, and this node knows {max} at most: start a \
+         newer build"
+    )]
+    Version {
+        /// The Raft group.
+        group: GroupId,
+        /// The group's apply version.
+        version: u32,
+        /// The highest supported version.
+        max: u32,
+    },
+    /// A running node already uses this node's ID.
+    #[error(
+        "another node runs as {0}: each needs a number and a store of its own, and a copy of a \
+         store is no new node"
+    )]
+    DuplicateNode(NodeId),
+    /// The directory would reject `--distrust`.
+    #[error("--distrust is refused: {0}")]
+    Distrust(String),
+    /// The console's host name differs from the one that its passkeys are bound to.
+    #[error("{0}")]
+    ConsoleName(String),
+}
+
+// Store errors end up in one variant, whichever layer reports them, so callers can match on it.
+
+impl From<OpenError> for StartError {
+    fn from(error: OpenError) -> Self {
+        match error {
+            OpenError::Store(error) => Self::Store(error),
+            other => Self::Open(other),
+        }
+    }
+}
+
+impl From<ControllerError> for StartError {
+    fn from(error: ControllerError) -> Self {
+        match error {
+            ControllerError::Store(error) => Self::Store(error),
+            other => Self::Topology(other),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! Binds a node's ports and starts the front end of each.
+
+use std::{sync::Arc, time::Duration};
+
+use tidegate_cluster::Cluster;
+use tidegate_frontend::{Frontend, aws, console, grpc, peer};
+use tidegate_net::{
+    connection::{Greeting, incoming},
+    platform::{Listener, Platform},
+    proxy_protocol::Proxies,
+    telemetry::server,
+    tls::NodeTls,
+};
+use tokio::sync::watch;
+
+use crate::{
+    error::StartError,
+    supervisor::{Supervisor, TaskKind},
+};
+
+/// The number of bind retries. A port may be in `TIME_WAIT` for a moment after a restart.
+const BIND_RETRIES: u32 = 400;
+/// The delay between two bind attempts.
+const BIND_RETRY_DELAY: Duration = Duration::from_millis(5);
+
+/// The stop signals of a node's listeners.
+#[derive(Debug, Default)]
+pub(crate) struct Listeners {
+    stop_clients: watch::Sender<bool>,
+    stop_peers: watch::Sender<bool>,
+}
+
+impl Listeners {
+    /// Starts the peer and gRPC listeners, and those of the others that are configured.
+    pub(crate) async fn start(
+        cluster: &Arc<Cluster>,
+        frontend: &Arc<Frontend>,
+        tls: Option<NodeTls>,
+        console_greeting: Greeting,
+        supervisor: &mut Supervisor,
+    ) -> Result<Self, StartError> {
+        let listeners = Self::default();
+        let (addresses, platform) = (&cluster.config.listen, cluster.platform.as_ref());
+        let connections_max = cluster.config.limits.connections_max;
+        let peer_greeting = tls
+            .clone()
+            .map_or_else(|| Greeting::KnownPeers(Arc::clone(&cluster.platform)), Greeting::Peers);
+        let aws_greeting = tls.clone().map_or(Greeting::Plain, Greeting::Aws);
+        let grpc_greeting = tls.map_or(Greeting::Plain, Greeting::Clients);
+
+        let socket = bind(platform, &addresses.peer).await?;
+        let connections = incoming(socket, peer_greeting, Proxies::default(), connections_max);
+        let task = peer::serve(Arc::clone(frontend), connections, listeners.stop_peers.subscribe());
+        supervisor.spawn("peer_listener", TaskKind::Service, task);
+
+        let proxies = Proxies::read(&addresses.proxies).unwrap_or_default();
+        let accept =
+            |socket, greeting| incoming(socket, greeting, proxies.clone(), connections_max);
+        let stop = || listeners.stop_clients.subscribe();
+        let connections = accept(bind(platform, &addresses.grpc).await?, grpc_greeting);
+        let task = grpc::serve(Arc::clone(frontend), connections, stop());
+        supervisor.spawn("grpc_listener", TaskKind::ClientListener, task);
+        if !addresses.console.is_empty() {
+            let connections = accept(bind(platform, &addresses.console).await?, console_greeting);
+            let task = console::serve(Arc::clone(frontend), connections, stop());
+            supervisor.spawn("console_listener", TaskKind::ClientListener, task);
+        }
+        if !addresses.aws.is_empty() {
+            let connections = accept(bind(platform, &addresses.aws).await?, aws_greeting);
+            let task = aws::serve(Arc::clone(frontend), connections, stop());
+            supervisor.spawn("aws_listener", TaskKind::ClientListener, task);
+        }
+        if !addresses.metrics.is_empty() {
+            let socket = bind(platform, &addresses.metrics).await?;
+            let (weak, health) = (Arc::downgrade(cluster), supervisor.health());
+            let is_ready = Arc::new(move || {
+                health.is_healthy()
+                    && weak.upgrade().is_some_and(|cluster| cluster.check_ready().is_ok())
+            });
+            let task = server::serve(socket, Arc::clone(&cluster.metrics), is_ready);
+            supervisor.spawn("metrics_listener", TaskKind::Service, task);
+        }
+        Ok(listeners)
+    }
+
+    /// Stops accepting client requests. Those in flight continue.
+    pub(crate) fn stop_clients(&self) {
+        self.stop_clients.send_replace(true);
+    }
+
+    /// Stops accepting peer requests.
+    pub(crate) fn stop_peers(&self) {
+        self.stop_peers.send_replace(true);
+    }
+}
+
+async fn bind(platform: &dyn Platform, address: &str) -> Result<Box<dyn Listener>, StartError> {
+    let mut retries = 0;
+    loop {
+        match platform.bind(address).await {
+            Ok(listener) => return Ok(listener),
+            Err(_) if retries < BIND_RETRIES => {
+                retries += 1;
+                tokio::time::sleep(BIND_RETRY_DELAY).await;
+            }
+            Err(source) => return Err(StartError::Listen { address: address.to_owned(), source }),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The startup sequence of a node.
+
+use std::sync::Arc;
+
+use tidegate_api::{Api, usage};
+use tidegate_audit_log::{AuditLog, pull, sinks, writer};
+use tidegate_cluster::{
+    Cluster, OpenError, Storage,
+    config::{Link, NodeConfig},
+};
+use tidegate_controllers::{
+    Controllers, backup, consistency_check,
+    membership::{
+        node_revocation,
+        voter_admission::{self, StartupError},
+    },
+    topology::{self, TopologyController},
+    upgrade,
+};
+use tidegate_frontend::{Frontend, console, grpc, sign_in};
+use tidegate_net::{connection::Greeting, platform::Platform, tls::NodeTls};
+use tidegate_policy::catalogue;
+
+use crate::{
+    error::StartError,
+    listeners::Listeners,
+    node::Node,
+    supervisor::{Supervisor, TaskKind},
+};
+
+impl Node {
+    /// Starts a node. It listens at once; [`Node::ready`] reports when it can serve decisions.
+    pub async fn start(
+        config: NodeConfig,
+        platform: Arc<dyn Platform>,
+    ) -> Result<Self, StartError> {
+        config.check()?;
+        let tls =
+            if platform.tls() { Some(NodeTls::load(&config.tls, &config.cluster)?) } else { None };
+        let console_greeting = console::greeting(&config.console, tls.clone())?;
+        let console_expiry = match &console_greeting {
+            Greeting::Aws(own) if config.console.certificate.is_some() => own.expires.0,
+            _ => None,
+        };
+        let storage = Storage::open(config, platform.as_ref()).await?;
+        check_stored_state(&storage)?;
+
+        let (cluster, gossip) = Cluster::open(storage, platform, tls.clone()).await?;
+        let controllers = Arc::new(Controllers::open(&cluster).await?);
+        let node_key = Arc::clone(cluster.attestation.key());
+        let audit_log = Arc::new(AuditLog::open(Arc::clone(&cluster), node_key)?);
+        let api = Api::new(Arc::clone(&cluster), Arc::clone(&controllers), Arc::clone(&audit_log))?;
+        let api = Arc::new(api);
+        let frontend = Arc::new(Frontend::new(Arc::clone(&api)));
+
+        cluster.peers.set(&topology::peer_addresses(&cluster, &cluster.views.load()));
+        check_with_peers(&cluster, &controllers).await?;
+        let mut supervisor = Supervisor::default();
+        supervisor.spawn("gossip", TaskKind::Service, gossip.prepare(&cluster).await);
+        let peers = Arc::clone(&cluster.peers);
+        supervisor.spawn("peer_streams", TaskKind::Service, async move { peers.panicked().await });
+        let links = cluster.config.links.iter().map(Link::read).collect::<Result<_, _>>()?;
+        // Initializing these during the first request would block all others.
+        let _services = catalogue::services();
+        grpc::prepare();
+        let admissions = Arc::clone(&controllers.admissions);
+        let topology = TopologyController::start(Arc::clone(&cluster), admissions, links).await?;
+        let listeners =
+            Listeners::start(&cluster, &frontend, tls, console_greeting, &mut supervisor).await?;
+
+        consistency_check::restore_fences(&cluster, &controllers.fences)?;
+        backup::recall(&cluster)?;
+        for task in controllers.tasks(&cluster, topology, console_expiry) {
+            supervisor.spawn(task.name, TaskKind::Controller, task.future);
+        }
+        let task = usage::run(Arc::clone(&cluster), Arc::clone(&api.usage));
+        supervisor.spawn("usage_writer", TaskKind::Service, task);
+        let audit_writer = writer::Writer::default();
+        let task = writer::run(Arc::clone(&audit_log), audit_writer.clone());
+        supervisor.spawn("audit_writer", TaskKind::Service, task);
+        supervisor.spawn("audit_pull", TaskKind::Service, pull::run(Arc::clone(&audit_log)));
+        supervisor.spawn("audit_sinks", TaskKind::Service, sinks::run(Arc::clone(&audit_log)));
+        Ok(Self { cluster, controllers, audit_log, audit_writer, api, listeners, supervisor })
+    }
+}
+
+/// Checks that this build and its configuration are compatible with the stored state.
+fn check_stored_state(Storage { config, view, .. }: &Storage) -> Result<(), StartError> {
+    let max = upgrade::supported_version(config.raft.apply_version_max, Cluster::development(view));
+    if let Some((group, version)) = upgrade::beyond(view, max) {
+        return Err(StartError::Version { group, version, max });
+    }
+    node_revocation::check(config, view).map_err(StartError::Distrust)?;
+    sign_in::check_console_name(config, view).map_err(StartError::ConsoleName)
+}
+
+/// Checks with the peers that the cluster key is theirs and that the node's ID is not in use.
+async fn check_with_peers(cluster: &Cluster, controllers: &Controllers) -> Result<(), StartError> {
+    let Controllers { admissions, store_counters, .. } = controllers;
+    let result = voter_admission::check_at_startup(cluster, admissions, store_counters).await;
+    result.map_err(|error| match error {
+        StartupError::WrongClusterKey => StartError::Open(OpenError::ClusterKey {
+            path: cluster.config.cluster_key.clone(),
+            why: error.to_string(),
+        }),
+        StartupError::DuplicateNode(node) => StartError::DuplicateNode(node),
+        StartupError::Store(error) => StartError::Store(error),
+    })
+}
