@@ -77,7 +77,9 @@ class Workload:
     def run(self) -> None:
         operations = list(grpc_methods())
         for service, model in self.models.items():
-            implemented = json.loads((REPOSITORY / f"crates/aws-protocol/data/{service}.json").read_text())
+            implemented = json.loads(
+                (REPOSITORY / f"crates/aws-protocol/data/{service}.json").read_text()
+            )
             operations += [
                 f"{service} {name}"
                 for name in implemented["operations"]

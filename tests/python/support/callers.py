@@ -128,9 +128,9 @@ def grpc_error(error: grpc.RpcError) -> Response:
 class Connection:
     """A connection to one node, shared by any number of callers.
 
-    A node may acknowledge a write before its own view contains it. So that every request sees the
-    writes of all earlier ones, whoever made them, the connection sends along each consistency token
-    until a request that included it has succeeded. `read_your_writes=False` turns that off.
+    So that every request sees the writes of all earlier ones, even under a propagation model or
+    after `at`, the connection sends along each consistency token until a request that included it
+    has succeeded. `read_your_writes=False` turns that off.
     """
 
     def __init__(self, cluster: Profile, node: str = "n1", read_your_writes: bool = True):
@@ -149,8 +149,13 @@ class Connection:
     def at(self, node: str) -> "Connection":
         """Connects to another node, whose responses will reflect this one's latest request."""
         other = Connection(self.cluster, node)
-        other._tokens = self._tokens
+        other.catch_up_with(self)
         return other
+
+    def catch_up_with(self, other: "Connection") -> None:
+        """Makes later responses reflect the latest request of another connection."""
+        with self._lock:
+            self._tokens |= other._tokens
 
     def token_headers(self) -> dict:
         """Returns the header that makes a request wait for all earlier writes."""
@@ -170,14 +175,16 @@ class Connection:
         key = Key(key["access_key"]["access_key_id"], key["secret_access_key"])
         return self.caller(key, "root"), created["account"]["id"]
 
-    def start_rpc(self, operation: str, request, metadata, kind: str | None = None):
+    def start_rpc(
+        self, operation: str, request, metadata, kind: str | None = None, timeout=TIMEOUT_SECONDS
+    ):
         """Starts a gRPC call with an encoded request, or with an iterator of them."""
         method = grpc_methods()[operation]
         streaming = (method.client_streaming, method.server_streaming)
         kind = kind or "_".join("stream" if s else "unary" for s in streaming)
         decode = message_factory.GetMessageClass(method.output_type).FromString
         stub = getattr(self.channel, kind)(rpc_path(operation), response_deserializer=decode)
-        return stub(request, metadata=metadata, timeout=TIMEOUT_SECONDS)
+        return stub(request, metadata=metadata, timeout=timeout)
 
     def _track(self, send) -> Response:
         sent = self._tokens

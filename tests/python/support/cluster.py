@@ -121,11 +121,11 @@ class Cluster(Profile):
         text = self.log.read_text(errors="replace") if self.log.exists() else ""
         return "\n".join(text.splitlines()[-lines:])
 
-    def tidegate(self, *args, code: int = 0, env: dict | None = None):
-        """Runs the CLI as the operator, checks its exit code and returns the completed process."""
+    def tidegate(self, *args, code: int | None = 0, env: dict | None = None):
+        """Runs the CLI as the operator, and checks its exit code unless `code` is `None`."""
         env = os.environ | {"TIDEGATE_PROFILE": str(self.data / "profile.toml")} | (env or {})
         result = subprocess.run([self.program, *args], capture_output=True, text=True, env=env)
-        assert result.returncode == code, result
+        assert code in (None, result.returncode), result
         return result
 
     def create_account(self, name: str) -> tuple[str, tuple[str, str]]:

@@ -13,6 +13,7 @@ import urllib.parse
 
 from support.aws import one_time_code
 from support.cluster import ACCOUNT, NODES, Cluster
+from support.raw_http import http_request
 from support.wait import wait_until
 
 PASSWORD = "the tide comes in at 6"
@@ -149,16 +150,23 @@ class Browser:
         """Returns a copy that sends its requests to another node."""
         return Browser(self.cluster, node, self.cookies)
 
-    def send(self, path: str, form: dict | str | None = None, **headers) -> Page:
-        site = urllib.parse.urlsplit(self.url)
+    def headers(self, **overrides) -> dict:
         defaults = {
-            "host": site.netloc,
+            "host": urllib.parse.urlsplit(self.url).netloc,
             "origin": self.url,
             "cookie": "; ".join(f"{k}={v}" for k, v in self.cookies.items()),
         }
-        headers = {
-            name.replace("_", "-"): value for name, value in (defaults | headers).items() if value
+        return {
+            name.replace("_", "-"): value for name, value in (defaults | overrides).items() if value
         }
+
+    def encode(self, path: str, form: dict | None = None) -> bytes:
+        """Returns a request as bytes, for tests that manage the connection themselves."""
+        body = None if form is None else urllib.parse.urlencode(form)
+        return http_request(path, self.headers(), body)
+
+    def send(self, path: str, form: dict | str | None = None, **headers) -> Page:
+        site, headers = urllib.parse.urlsplit(self.url), self.headers(**headers)
         with contextlib.closing(
             http.client.HTTPConnection("127.0.0.1", site.port, 90, (self.address, 0))
         ) as connection:

@@ -39,6 +39,7 @@ NOT_FOUND = {
 }
 # Deletions that succeed if there is nothing to delete, as AWS documents.
 IDEMPOTENT_DELETES = {"iam DeleteOpenIDConnectProvider"}
+READ = re.compile("Get|List|Describe|Lookup|Follow|Watch|Wait|Simulate|Decode|Explain|.*Authorize")
 # Parameters that name an entity case-insensitively.
 NAMES = {"user_name", "group_name", "role_name", "instance_profile_name", "server_certificate_name"}
 # Parameters that name an entity by its ARN.
@@ -54,6 +55,11 @@ def golden_rows() -> dict[str, str]:
     rows = [line.split(": ", 1) for line in lines if not line.startswith("#")]
     assert len(dict(rows)) == len(rows), "an operation has two rows"
     return dict(rows)
+
+
+def is_read(operation: str) -> bool:
+    """Whether an operation changes nothing, judged by its name."""
+    return bool(READ.match(re.split("[ /]", operation)[1]))
 
 
 class Matrix:

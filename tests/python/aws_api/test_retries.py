@@ -1,0 +1,135 @@
+"""A retried write returns the result of the first attempt, at any node."""
+
+import datetime
+import itertools
+import uuid
+from unittest import mock
+
+import pytest
+
+from support.aws import TRUST
+from support.callers import Caller, Connection, Response, resolve
+from support.cluster import dev_cluster
+from support.permission_matrix.entities import PASSWORD, numbered
+from support.permission_matrix.matrix import golden_rows, is_read, permission_matrix
+from support.permission_matrix.parameters import in_chains
+
+INVOCATION_ID = "amz-sdk-invocation-id"
+# The nodes of a first attempt and of its retry. n4 and n5 are read replicas, which forward.
+ROUTES = (("n1", "n1"), ("n1", "n2"), ("n1", "n5"), ("n5", "n1"), ("n5", "n4"))
+RETRY_DELAY = datetime.timedelta(seconds=13)
+WRITES = [
+    operation
+    for chain in in_chains(golden_rows())
+    for operation in chain
+    if not is_read(operation) and golden_rows()[operation].endswith("-> ok")
+    # Its result is the current state of the report.
+    if operation != "iam GenerateCredentialReport"
+]
+
+
+class Sdk:
+    """A user whose requests have a chosen invocation ID, signing time and node."""
+
+    def __init__(self, user: Caller, connections: dict[str, Connection]):
+        self.user, self.connections, self.callers = user, connections, {}
+        self.invocation_id = ""
+
+    def set_invocation_id(self, request, **_) -> None:
+        del request.headers[INVOCATION_ID]
+        request.headers[INVOCATION_ID] = self.invocation_id
+        request.context["retries"]["invocation-id"] = self.invocation_id
+
+    def send(
+        self, node: str, operation: str, parameters: dict, invocation_id: str, is_retry=False
+    ) -> Response:
+        if node not in self.callers:
+            self.callers[node] = self.connections[node].caller(self.user.key)
+            events = self.callers[node].client("iam").meta.events
+            events.register("before-sign.iam", self.set_invocation_id)
+        self.connections[node].catch_up_with(self.user.connection)
+        if "/" in operation:
+            return self.callers[node].call(operation, parameters | {"request_id": invocation_id})
+        self.invocation_id = invocation_id
+        now = datetime.datetime.now(datetime.UTC) + RETRY_DELAY * is_retry
+        with mock.patch("botocore.auth.get_current_datetime", return_value=now):
+            return self.callers[node].call(operation, parameters)
+
+
+def result(response: Response) -> dict:
+    """Returns the outcome and the body, without the metadata of this attempt."""
+    body = {k: v for k, v in response.body.items() if k not in ("ResponseMetadata", "metadata")}
+    return {"code": response.code} | body
+
+
+@pytest.fixture(scope="module")
+def matrix(tidegate):
+    with (
+        dev_cluster(tidegate, args=["--in-memory"]) as cluster,
+        permission_matrix(Connection(cluster)) as matrix,
+    ):
+        yield matrix
+
+
+@pytest.fixture(scope="module")
+def connections(matrix) -> dict[str, Connection]:
+    others = {node: matrix.connection.at(node) for node in ("n2", "n4", "n5")}
+    return others | {"n1": matrix.connection}
+
+
+@pytest.fixture(scope="module")
+def sdk(matrix, connections) -> Sdk:
+    user = matrix.user("Tess", {"Action": ["*", "tidegate:*"]})
+    matrix.operator.call_ok("iam CreateLoginProfile", UserName=user.name, Password=PASSWORD)
+    return Sdk(user, connections)
+
+
+@pytest.mark.parametrize("prefix", ["iam ", "IamService/"], ids=["aws", "grpc"])
+def test_retry_of_every_write_returns_the_first_result(matrix, connections, sdk, prefix):
+    """Over gRPC, `request_id` takes the place of the invocation ID."""
+    operations, differences = [name for name in WRITES if name.startswith(prefix)], []
+    assert len(operations) > 30
+    for operation, (node, retry_node) in zip(operations, itertools.cycle(ROUTES)):
+        request = (operation, resolve(matrix.parameters(operation)), str(uuid.uuid4()))
+        first = sdk.send(node, *request)
+        assert first.ok, f"{operation}: {first}"
+        # The harder case: the node of the retry already has the effect of the first attempt.
+        matrix.connection.catch_up_with(connections[node])
+        retry = sdk.send(retry_node, *request, is_retry=True)
+        if operation == "IamService/CreateAccessKey":
+            # A `request_id` may be guessable, so it does not unlock the secret.
+            del first.body["access_key"]["secret_access_key"]
+        if result(retry) != result(first):
+            differences.append(f"{operation} at {node}, then {retry_node}: {result(retry)}")
+    assert not differences, "\n".join(differences)
+
+
+@pytest.mark.parametrize(("node", "retry_node"), ROUTES)
+def test_retry_returns_the_same_secret_and_creates_one_key(matrix, sdk, node, retry_node):
+    user = {"UserName": matrix.entities.user()}
+    request = ("iam CreateAccessKey", user, str(uuid.uuid4()))
+    first, retry = sdk.send(node, *request), sdk.send(retry_node, *request, is_retry=True)
+    assert retry.body["AccessKey"] == first.body["AccessKey"]
+    listed = matrix.operator.call_ok(
+        "IamService/ListAccessKeys", **user, consistency={"strong": True}
+    )
+    assert len(listed["access_keys"]) == 1
+
+
+@pytest.mark.parametrize("node", ["n1", "n5"])
+def test_other_requests_are_not_retries(matrix, connections, sdk, node):
+    create, invocation_id = "iam CreateRole", str(uuid.uuid4())
+    role = {"RoleName": numbered("Job"), "AssumeRolePolicyDocument": TRUST}
+    assert sdk.send(node, create, role, invocation_id).ok
+    colleague = Sdk(matrix.user("Tess", {"Action": "iam:*"}), connections)
+    stranger = Sdk(matrix.user("Nobody"), connections)
+    for sender, parameters, sent_id, code in (
+        (sdk, role, str(uuid.uuid4()), "EntityAlreadyExists"),
+        (sdk, role | {"Description": "another"}, invocation_id, "EntityAlreadyExists"),
+        (colleague, role, invocation_id, "EntityAlreadyExists"),
+        (stranger, role, invocation_id, "AccessDenied"),
+    ):
+        assert sender.send(node, create, parameters, sent_id, is_retry=True).code == code
+    name = numbered("Job")
+    other = sdk.send(node, create, role | {"RoleName": name}, invocation_id, is_retry=True)
+    assert other.body["Role"]["RoleName"] == name
