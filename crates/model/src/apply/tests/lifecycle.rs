@@ -23,10 +23,7 @@ fn a_batch_takes_effect_together_or_not_at_all() {
     assert_eq!(kind(world.root(batch(commands.clone()))), RejectionKind::AccessDenied);
     world.apply_as(system(), "", batch(commands)).unwrap();
     let id = AccountId::from_u64(ACCOUNT).unwrap();
-    assert_eq!(
-        world.state.account(id).unwrap().attached(crate::EntityKind::User, "ada").count(),
-        1
-    );
+    assert_eq!(world.state.account(id).unwrap().attached(EntityKind::User, "ada").count(), 1);
     let twice = batch(vec![create_user("bob"), create_user("BOB")]);
     assert_eq!(kind(world.apply_as(system(), "", twice)), RejectionKind::EntityAlreadyExists);
     let nested = batch(vec![batch(vec![create_user("bob")])]);
@@ -34,10 +31,7 @@ fn a_batch_takes_effect_together_or_not_at_all() {
     // Of one key the last write counts, and there is one record of it.
     let undone = vec![attach("ada", READ_ONLY, false), attach("ada", READ_ONLY, true)];
     world.apply_as(system(), "", batch(undone)).unwrap();
-    assert_eq!(
-        world.state.account(id).unwrap().attached(crate::EntityKind::User, "ada").count(),
-        1
-    );
+    assert_eq!(world.state.account(id).unwrap().attached(EntityKind::User, "ada").count(), 1);
     world.check_fold();
 }
 
