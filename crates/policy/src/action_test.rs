@@ -1,6 +1,6 @@
 //! Whether one action matches one pattern, mostly answered by comparing a few words.
 
-use crate::{Action, rules::Rules, wildcard::bytes_match};
+use crate::{Action, Budget, rules::Rules, wildcard::bytes_match};
 
 /// Words of an action's start: few actions are longer, and those that begin alike up to there are compared once more.
 const WORDS: usize = 4;
@@ -102,7 +102,7 @@ impl ActionTest {
 
     /// Whether an action matches.
     #[inline]
-    pub(crate) fn matches(&self, action: &Action) -> bool {
+    pub(crate) fn matches(&self, action: &Action, budget: Budget<'_>) -> bool {
         let words = action.start().0.iter().zip(&self.start.0).zip(&self.mask.0);
         let differs =
             words.fold(0, |differs, ((action, wanted), mask)| differs | ((action ^ wanted) & mask));
@@ -110,7 +110,7 @@ impl ActionTest {
             && self
                 .pattern
                 .as_ref()
-                .is_none_or(|p| bytes_match(p, action.lower().as_bytes(), Rules::Aws))
+                .is_none_or(|p| bytes_match(p, action.lower().as_bytes(), Rules::Aws, budget))
     }
 }
 
@@ -130,7 +130,8 @@ mod tests {
             let action = Action::parse(&format!("a:{name}")).unwrap();
             for pattern in [&pattern, &format!("a:{pattern}"), &format!("a:{name}"), &format!("a:{name}*")] {
                 let expected = wildcard_matches(pattern, action.lower());
-                prop_assert_eq!(ActionTest::new(pattern).matches(&action), expected, "{}", pattern);
+                let found = ActionTest::new(pattern).matches(&action, Budget::UNLIMITED);
+                prop_assert_eq!(found, expected, "{}", pattern);
                 let initials = Initials::of_pattern(pattern);
                 prop_assert!(!expected || initials.meets(action.initial()), "{}", pattern);
             }

@@ -25,6 +25,8 @@ pub struct Condition {
     strict: Option<Box<Wanted>>,
     /// True where [`Rules`] can differ in whether it holds.
     depends_on_rules: bool,
+    /// The cost of comparing one value with all listed values, apart from wildcard matching.
+    steps_per_value: usize,
 }
 
 /// The listed values in the type that the operator compares.
@@ -141,6 +143,7 @@ impl Condition {
             wanted,
             strict: differs.then(|| Box::new(Wanted::new(entry, variables, Rules::Strict))),
             depends_on_rules,
+            steps_per_value: values.iter().map(|value| 4 + value.len() / 4).sum(),
         }
     }
 
@@ -180,7 +183,16 @@ impl Condition {
             Some(strict) if rules != Rules::Aws => strict,
             _ => &self.wanted,
         };
+        let budget = request.budget;
+        if !budget.spend(request.context.lookup_cost()) {
+            return Truth::Unknown;
+        }
         let values = self.key.values(request);
+        // Pays for parsing the values and for every other single pass over them.
+        let cost = |values: Values<'_>| values.iter().map(|value| value.len() + 1).sum();
+        if !budget.spend(values.map_or(0, cost)) {
+            return Truth::Unknown;
+        }
         if let Wanted::Absent(wanted) = wanted {
             let absent = values.is_none_or(|v| v.iter().next().is_none());
             return wanted.any(|wanted| *wanted == absent);
@@ -235,6 +247,9 @@ impl Condition {
 
     /// Whether one value of the request equals one that is listed.
     fn matches(&self, wanted: &Wanted, actual: &str, request: &Request<'_>, rules: Rules) -> Truth {
+        if !request.budget.spend(self.steps_per_value) {
+            return Truth::Unknown;
+        }
         match wanted {
             Wanted::Equals(list)
                 if bug(Bug::ListedValuesAreNegatedOneByOne) && self.operator.negated =>

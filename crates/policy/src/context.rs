@@ -96,6 +96,23 @@ impl Context {
         self
     }
 
+    /// Removes the keys that `keep` rejects, which it receives in lower case. Keys that were put
+    /// behind this context with [`Self::over`] stay.
+    pub fn retain(&mut self, keep: impl Fn(&str) -> bool) {
+        self.entries.retain(|(key, _)| keep(key));
+    }
+
+    /// Returns the steps that looking up a key takes.
+    pub(crate) fn lookup_cost(&self) -> usize {
+        2 * self.entries.len() + 16
+    }
+
+    /// Returns the steps that cloning the context takes.
+    pub(crate) fn clone_cost(&self) -> usize {
+        let values = self.entries.iter().flat_map(|(_, value)| value.as_slice());
+        values.map(|value| value.len() / 8 + 64).sum::<usize>() + 64 * self.entries.len()
+    }
+
     /// Says that the request puts tags of IAM on something or takes them off. `Team` and `TEAM` are one of them, so conditions on
     /// `aws:TagKeys` compare them without regard to case.
     pub fn speak_of_iam_tags(&mut self) {

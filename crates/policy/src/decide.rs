@@ -118,6 +118,11 @@ pub(crate) fn rule<'a>(
     request: &Request<'_>,
     mut note: impl FnMut(Found<'a>),
 ) -> (Effect, Option<PolicyType>) {
+    if request.budget.is_exhausted() {
+        // A deny may have been skipped. The caller must discard this result; if it forgets to,
+        // the request still fails closed.
+        return (Effect::ImplicitDeny, Some(PolicyType::Identity));
+    }
     if voices.any_denies() {
         let denials = voices.all().find_map(|(policy_type, said)| Some((policy_type, said.deny?)));
         if let Some((policy_type, found)) = denials {

@@ -30,6 +30,10 @@ pub use place::Place;
 pub use suggest::Suggestion;
 pub use text::{Line, Tone};
 
+/// The work that the search for a suggestion may do if the request has a budget. A search that
+/// needs more is abandoned, and the explanation has no suggestion.
+const SUGGESTION_STEPS: u64 = 500_000_000;
+
 /// The whole answer to "why". Displayed, it is a text for people, the verdict first.
 #[derive(Clone, Debug)]
 pub struct Explanation {
@@ -50,7 +54,9 @@ pub struct Explanation {
 pub fn explain(set: &PolicySet, request: &Request<'_>) -> Explanation {
     let decision = weigh(&set.voices(request), request);
     let checks = check::checks(set, request);
-    let suggestion = if decision.is_allowed() { None } else { suggest::suggest(set, request) };
+    let suggestion = request.budget.optional(SUGGESTION_STEPS, |budget| {
+        (!decision.is_allowed()).then(|| suggest::suggest(set, &Request { budget, ..*request }))?
+    });
     Explanation {
         sentence: decision.denied_sentence(request),
         missing_keys: missing_keys(&checks),

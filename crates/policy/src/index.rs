@@ -11,7 +11,7 @@ use std::sync::Arc;
 use smallvec::SmallVec;
 
 use crate::{
-    Action, CompiledPolicy, Request,
+    Action, Budget, CompiledPolicy, Request,
     action_test::{ActionTest, Initials},
     document::StatementEffect,
     gram_map::GramMap,
@@ -155,6 +155,9 @@ type Matching = SmallVec<[u32; 16]>;
 /// is found out once, and takes as long as comparing the action with a dozen of them.
 const FEW: usize = 16;
 
+/// The cost of visiting a group or an entry, in steps.
+const ENTRY_STEPS: usize = 32;
+
 impl StatementIndex {
     /// Shows `hear` the statements that cover action and resource of a request, until it breaks off; one may come more than once.
     /// `policies` are those that the index was made of, in the same order.
@@ -165,10 +168,18 @@ impl StatementIndex {
         mut hear: impl FnMut(Candidate<'a>) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let mut matching = None;
+        let budget = request.budget;
+        // An exhausted budget ends the search like a deny.
+        let spend = |steps| {
+            if budget.spend(steps) { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        };
         let mut show = |group: &Group, rest| {
-            self.meeting(*group, request.action, &mut matching, |entry| {
+            spend(ENTRY_STEPS)?;
+            self.meeting(*group, request, &mut matching, |entry| {
+                spend(ENTRY_STEPS)?;
                 let speaker = self.speakers.get(entry.speaker as usize);
-                let Some(speaker) = speaker.filter(|_| self.matches(entry.resource, rest)) else {
+                let Some(speaker) = speaker.filter(|_| self.matches(entry.resource, rest, budget))
+                else {
                     return ControlFlow::Continue(());
                 };
                 let (place, number) = (speaker.policy as usize, speaker.statement as usize);
@@ -183,6 +194,9 @@ impl StatementIndex {
             })
         };
         self.by_resource.prefixes(request.resource.as_bytes(), &mut show)?;
+        if self.by_gram.is_some() {
+            spend(2 * request.resource.len())?;
+        }
         for group in self.by_gram.iter().flat_map(|grams| grams.within(request.resource)) {
             show(group, &[])?;
         }
@@ -190,11 +204,12 @@ impl StatementIndex {
     }
 
     /// The patterns that match an action.
-    fn matching(&self, action: &Action) -> Matching {
+    fn matching(&self, action: &Action, budget: Budget<'_>) -> Matching {
         let mut matching = Matching::new();
         // Nobody breaks off.
         let _ = self.by_action.prefixes(action.lower().as_bytes(), |patterns, rest| {
-            let matches = patterns.iter().filter(|pattern| self.matches(pattern.behind, rest));
+            let matches =
+                patterns.iter().filter(|pattern| self.matches(pattern.behind, rest, budget));
             matching.extend(matches.map(|pattern| pattern.number));
             ControlFlow::Continue(())
         });
@@ -206,10 +221,11 @@ impl StatementIndex {
     fn meeting<'a>(
         &'a self,
         group: Group,
-        action: &Action,
+        request: &Request<'_>,
         matching: &mut Option<Matching>,
         mut show: impl FnMut(&'a Entry) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
+        let (action, budget) = (request.action, request.budget);
         let initial = action.initial();
         if !group.initials.meets(initial) {
             return ControlFlow::Continue(());
@@ -219,13 +235,14 @@ impl StatementIndex {
         if entries.len() <= FEW {
             for entry in entries.iter().filter(|entry| entry.initials.meets(initial)) {
                 let test = self.actions.get(entry.action as usize);
-                if test.is_some_and(|test| test.matches(action)) {
+                if test.is_some_and(|test| test.matches(action, budget)) {
                     show(entry)?;
                 }
             }
             return ControlFlow::Continue(());
         }
-        for number in &*matching.get_or_insert_with(|| self.matching(action)) {
+        for number in &*matching.get_or_insert_with(|| self.matching(action, budget)) {
+            budget.spend(ENTRY_STEPS);
             let start = entries.partition_point(|entry| entry.action < *number);
             let behind = entries.get(start..).unwrap_or_default();
             behind.iter().take_while(|entry| entry.action == *number).try_for_each(&mut show)?;
@@ -235,12 +252,12 @@ impl StatementIndex {
 
     /// Whether a pattern matches behind its head, where `rest` stands; true where the statement must be asked.
     #[inline]
-    fn matches(&self, behind: Behind, rest: &[u8]) -> bool {
+    fn matches(&self, behind: Behind, rest: &[u8], budget: Budget<'_>) -> bool {
         match behind.rest() {
             Rest::End => rest.is_empty(),
             Rest::Star | Rest::Pattern(_) | Rest::Whole => true,
             Rest::Tail(number) => {
-                self.tails.get(number as usize).is_some_and(|tail| tail.matches(rest))
+                self.tails.get(number as usize).is_some_and(|tail| tail.matches(rest, budget))
             }
         }
     }

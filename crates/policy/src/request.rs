@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use crate::{AccountId, Action, Context, Organization, Principal};
+use crate::{AccountId, Action, Budget, Context, Organization, Principal};
 
 /// A request to be decided. Everything that the decision depends on besides the policies is in here.
 #[derive(Clone, Copy, Debug)]
@@ -23,6 +23,8 @@ pub struct Request<'a> {
     pub organization: Option<&'a Organization>,
     /// What else is known: condition keys that do not follow from the fields above.
     pub context: &'a Context,
+    /// The work that evaluation may do; unlimited by default.
+    pub budget: Budget<'a>,
 }
 
 /// What is known of a resource besides its name and its owner. When it is given, the keys that follow from it (`aws:ResourceTag/…`,
@@ -63,6 +65,7 @@ impl<'a> Request<'a> {
             resource_facts: None,
             organization: None,
             context,
+            budget: Budget::UNLIMITED,
         }
     }
 

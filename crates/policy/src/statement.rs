@@ -14,7 +14,7 @@ use crate::{
     rules::Rules,
     template::Template,
     truth::Truth,
-    wildcard::wildcard_matches,
+    wildcard::matches_within,
 };
 
 /// A compiled statement.
@@ -121,7 +121,8 @@ impl CompiledStatement {
     /// Whether it speaks of the request's action.
     pub fn covers_action(&self, request: &Request<'_>) -> bool {
         let (list, action) = (&self.actions, request.action.lower());
-        list.patterns.iter().any(|pattern| wildcard_matches(pattern, action)) != list.negated
+        list.patterns.iter().any(|pattern| matches_within(pattern, action, request.budget))
+            != list.negated
     }
 
     /// Whether it speaks of the request's resource. A variable without a value matches nothing. In `NotResource` nobody knows then

@@ -114,10 +114,11 @@ impl Template {
     pub fn like(&self, text: &str, request: &Request<'_>, rules: Rules) -> bool {
         match self {
             Self::Plain(pattern) => {
-                wildcard::bytes_match(pattern.as_bytes(), text.as_bytes(), rules)
+                wildcard::bytes_match(pattern.as_bytes(), text.as_bytes(), rules, request.budget)
             }
-            Self::Parts(parts) => resolve(parts, request)
-                .is_some_and(|p| wildcard::matches(&p, 0..p.len(), text.as_bytes(), rules)),
+            Self::Parts(parts) => resolve(parts, request).is_some_and(|p| {
+                wildcard::matches(&p, 0..p.len(), text.as_bytes(), rules, request.budget)
+            }),
         }
     }
 
@@ -128,11 +129,14 @@ impl Template {
         request: &Request<'_>,
         rules: Rules,
     ) -> bool {
+        if !request.budget.spend(text.len()) {
+            return false;
+        }
         let lower = text.to_ascii_lowercase();
         match self {
             Self::Plain(pattern) => {
                 let pattern = pattern.to_ascii_lowercase();
-                wildcard::bytes_match(pattern.as_bytes(), lower.as_bytes(), rules)
+                wildcard::bytes_match(pattern.as_bytes(), lower.as_bytes(), rules, request.budget)
             }
             Self::Parts(_) => self.like(text, request, rules) || self.like(&lower, request, rules),
         }
@@ -141,9 +145,10 @@ impl Template {
     /// Whether `text` could match if every key that the request does not have had the right value.
     pub(crate) fn may_be_like(&self, text: &str, request: &Request<'_>) -> bool {
         match self {
-            Self::Plain(pattern) => wildcard::wildcard_matches(pattern, text),
-            Self::Parts(parts) => supplied(parts, request)
-                .is_some_and(|p| wildcard::matches(&p, 0..p.len(), text.as_bytes(), Rules::Aws)),
+            Self::Plain(pattern) => wildcard::matches_within(pattern, text, request.budget),
+            Self::Parts(parts) => supplied(parts, request).is_some_and(|p| {
+                wildcard::matches(&p, 0..p.len(), text.as_bytes(), Rules::Aws, request.budget)
+            }),
         }
     }
 
@@ -171,7 +176,10 @@ impl Template {
     pub(crate) fn filled(&self, request: &Request<'_>) -> Option<String> {
         match self {
             Self::Plain(text) => Some(text.to_string()),
-            Self::Parts(parts) => Some(resolve(parts, request)?.chars().collect()),
+            Self::Parts(parts) => {
+                let resolved = resolve(parts, request)?;
+                request.budget.retain(resolved.len()).then(|| resolved.chars().collect())
+            }
         }
     }
 
@@ -181,9 +189,12 @@ impl Template {
             return self.like(arn, request, rules).into();
         }
         match self {
-            Self::Plain(pattern) => wildcard::arn_matches(pattern.as_bytes(), arn, rules),
-            Self::Parts(parts) => resolve(parts, request)
-                .map_or(Truth::False, |pattern| wildcard::arn_matches(&pattern, arn, rules)),
+            Self::Plain(pattern) => {
+                wildcard::arn_matches(pattern.as_bytes(), arn, rules, request.budget)
+            }
+            Self::Parts(parts) => resolve(parts, request).map_or(Truth::False, |pattern| {
+                wildcard::arn_matches(&pattern, arn, rules, request.budget)
+            }),
         }
     }
 
@@ -227,7 +238,10 @@ impl Template {
     pub(crate) fn equals_ignoring_case(&self, text: &str, request: &Request<'_>) -> bool {
         let lower = || text.chars().flat_map(char::to_lowercase);
         match self {
-            Self::Plain(wanted) => wanted.chars().flat_map(char::to_lowercase).eq(lower()),
+            Self::Plain(wanted) => {
+                request.budget.spend(4 * wanted.len().min(text.len()))
+                    && wanted.chars().flat_map(char::to_lowercase).eq(lower())
+            }
             Self::Parts(parts) => resolve(parts, request)
                 .is_some_and(|p| p.chars().flat_map(char::to_lowercase).eq(lower())),
         }
@@ -312,6 +326,7 @@ enum Kind {
 }
 
 fn resolve<'a>(parts: &'a [Part], request: &'a Request<'a>) -> Option<Resolved<'a>> {
+    request.budget.spend(parts.len() * request.context.lookup_cost()).then_some(())?;
     let pieces = parts.iter().map(|part| match part {
         Part::Pattern(text) => Some((Kind::Pattern, &**text)),
         Part::Escape(text) => Some((Kind::Literal, &**text)),
@@ -321,7 +336,9 @@ fn resolve<'a>(parts: &'a [Part], request: &'a Request<'a>) -> Option<Resolved<'
             Some((kind, value.or(default.as_deref())?))
         }
     });
-    pieces.collect::<Option<_>>().map(Resolved)
+    let resolved = Resolved(pieces.collect::<Option<_>>()?);
+    // Pays for one pass over the result, which variables can make far longer than the policy.
+    request.budget.spend(resolved.len().saturating_mul(resolved.token_cost())).then_some(resolved)
 }
 
 /// The same with any text where the request does not have a key. A key of several values never gets one.
@@ -387,6 +404,10 @@ impl Resolved<'_> {
 }
 
 impl Pattern for Resolved<'_> {
+    fn token_cost(&self) -> usize {
+        self.0.len() + 2
+    }
+
     fn token(&self, mut at: usize) -> Option<Token> {
         for (kind, text) in &self.0 {
             match text.as_bytes().get(at) {

@@ -3,26 +3,40 @@
 //! One algorithm serves all patterns, those with policy variables in them too: it sees them as a row of [`Token`]s. Patterns whose only
 //! wildcards are stars, nearly all there are, have a faster one: the text between the stars is searched for.
 
-use crate::{rules::Rules, truth::Truth};
+use crate::{Budget, rules::Rules, truth::Truth};
+
+/// Texts longer than this are searched with a linear-time algorithm, which takes longer to set up.
+const SHORT_TEXT_BYTES: usize = 256;
+/// The fixed cost of matching one pattern, in steps.
+const MATCH_STEPS: usize = 16;
 
 /// Whether `text` matches `pattern` from end to end. Case is significant.
 pub fn wildcard_matches(pattern: &str, text: &str) -> bool {
-    bytes_match(pattern.as_bytes(), text.as_bytes(), Rules::Aws)
+    matches_within(pattern, text, Budget::UNLIMITED)
+}
+
+/// Like [`wildcard_matches`], within a budget.
+pub(crate) fn matches_within(pattern: &str, text: &str, budget: Budget<'_>) -> bool {
+    bytes_match(pattern.as_bytes(), text.as_bytes(), Rules::Aws, budget)
 }
 
 /// The same for the bytes of texts in UTF-8, or of what stands behind the first characters of such texts.
-pub(crate) fn bytes_match(pattern: &[u8], text: &[u8], rules: Rules) -> bool {
+pub(crate) fn bytes_match(pattern: &[u8], text: &[u8], rules: Rules, budget: Budget<'_>) -> bool {
+    if !budget.spend(MATCH_STEPS + pattern.len()) {
+        return false;
+    }
     let Some(first) = memchr::memchr2(b'*', b'?', pattern) else { return pattern == text };
     let (head, wild) = pattern.split_at(first);
     let Some(behind) = text.strip_prefix(head) else { return false };
     if memchr::memchr(b'?', wild).is_some() {
-        return matches(wild, 0..wild.len(), behind, rules);
+        return matches(wild, 0..wild.len(), behind, rules, budget);
     }
     // The first and the last star cut off what must stand at both ends.
     let (middle, tail) = wild.split_at(memchr::memrchr(b'*', wild).unwrap_or_default());
     let tail = tail.strip_prefix(b"*").unwrap_or_default();
     let Some(between) = behind.strip_suffix(tail) else { return false };
-    middle.split(|byte| *byte == b'*').try_fold(between, behind_first).is_some()
+    let mut pieces = middle.split(|byte| *byte == b'*');
+    pieces.try_fold(between, |rest, piece| behind_first(rest, piece, budget)).is_some()
 }
 
 /// A pattern that starts with a wildcard, cut at its stars once.
@@ -57,12 +71,13 @@ impl Cut {
     }
 
     /// Whether a text matches, or what stands behind the first characters of one.
-    pub(crate) fn matches(&self, text: &[u8]) -> bool {
+    pub(crate) fn matches(&self, text: &[u8], budget: Budget<'_>) -> bool {
         match self {
             Self::Stars { between, end } => text.strip_suffix(&**end).is_some_and(|rest| {
-                between.iter().try_fold(rest, |rest, piece| piece.behind_first(rest)).is_some()
+                let skip = |rest, piece: &Piece| piece.behind_first(rest, budget);
+                between.iter().try_fold(rest, skip).is_some()
             }),
-            Self::Any(pattern) => bytes_match(pattern, text, Rules::Aws),
+            Self::Any(pattern) => bytes_match(pattern, text, Rules::Aws, budget),
         }
     }
 }
@@ -76,7 +91,11 @@ impl Piece {
     }
 
     /// The part of a text behind the first place at which this one stands in it.
-    fn behind_first<'t>(&self, text: &'t [u8]) -> Option<&'t [u8]> {
+    fn behind_first<'t>(&self, text: &'t [u8], budget: Budget<'_>) -> Option<&'t [u8]> {
+        if text.len() > SHORT_TEXT_BYTES {
+            return search_long(text, &self.text, budget);
+        }
+        budget.spend(2 * text.len()).then_some(())?;
         let rare = *self.text.get(self.rare)?;
         let mut start = 0;
         loop {
@@ -90,8 +109,12 @@ impl Piece {
 }
 
 /// The part of a text behind the first place at which a piece of it stands.
-fn behind_first<'t>(text: &'t [u8], piece: &[u8]) -> Option<&'t [u8]> {
+fn behind_first<'t>(text: &'t [u8], piece: &[u8], budget: Budget<'_>) -> Option<&'t [u8]> {
     let Some((first, others)) = piece.split_first() else { return Some(text) };
+    if text.len() > SHORT_TEXT_BYTES {
+        return search_long(text, piece, budget);
+    }
+    budget.spend(2 * text.len()).then_some(())?;
     let mut rest = text;
     loop {
         rest = rest.get(memchr::memchr(*first, rest)? + 1..)?;
@@ -99,6 +122,15 @@ fn behind_first<'t>(text: &'t [u8], piece: &[u8]) -> Option<&'t [u8]> {
             return Some(behind);
         }
     }
+}
+
+/// Returns the part of a long text after the first occurrence of `piece`. A naive search would take
+/// quadratic time on repetitive input.
+fn search_long<'t>(text: &'t [u8], piece: &[u8], budget: Budget<'_>) -> Option<&'t [u8]> {
+    budget.spend(SHORT_TEXT_BYTES + piece.len()).then_some(())?;
+    let end = memchr::memmem::find(text, piece).map(|start| start + piece.len());
+    budget.spend(end.unwrap_or(text.len()) / 4).then_some(())?;
+    text.get(end?..)
 }
 
 /// Whether every text that matches `other` matches `pattern`, as far as the stars of `other` can be told apart from characters: only a
@@ -159,6 +191,11 @@ impl From<u8> for Token {
 pub(crate) trait Pattern {
     /// The token at a place; `None` behind the end.
     fn token(&self, at: usize) -> Option<Token>;
+
+    /// Returns the steps that one call of [`Self::token`] takes.
+    fn token_cost(&self) -> usize {
+        2
+    }
 }
 
 impl Pattern for [u8] {
@@ -174,7 +211,13 @@ pub(crate) fn matches<P: Pattern + ?Sized>(
     range: core::ops::Range<usize>,
     bytes: &[u8],
     rules: Rules,
+    budget: Budget<'_>,
 ) -> bool {
+    // Every iteration either advances in the pattern or is undone, and charged, by a retry.
+    let spend = |tokens: usize| budget.spend(tokens.saturating_mul(pattern.token_cost()));
+    if !spend(range.len()) {
+        return false;
+    }
     let (mut at, mut read) = (range.start, 0);
     let token = |at: usize| if at < range.end { pattern.token(at) } else { None };
     let mut retry: Option<(usize, usize)> = None;
@@ -194,6 +237,9 @@ pub(crate) fn matches<P: Pattern + ?Sized>(
             }
             _ => {
                 let Some((behind_star, from)) = retry else { return false };
+                if !spend(read - from + 1) {
+                    return false;
+                }
                 at = behind_star;
                 read = from + bytes.get(from).map_or(1, |b| width(*b, rules));
                 retry = Some((at, read));
@@ -227,7 +273,15 @@ pub(crate) fn is_arn(text: &str) -> bool {
 ///
 /// A pattern may end early: `arn:aws:iam` matches whatever its parts match. Under
 /// [`Rules::Strict`] the result for such a pattern is unknown.
-pub(crate) fn arn_matches<P: Pattern + ?Sized>(pattern: &P, arn: &str, rules: Rules) -> Truth {
+pub(crate) fn arn_matches<P: Pattern + ?Sized>(
+    pattern: &P,
+    arn: &str,
+    rules: Rules,
+    budget: Budget<'_>,
+) -> Truth {
+    if !budget.spend(MATCH_STEPS + arn.len()) {
+        return Truth::Unknown;
+    }
     let colons = |at: &usize| match pattern.token(*at) {
         None => Some(false),
         Some(token) => (token == Token::Byte(b':')).then_some(true),
@@ -253,7 +307,7 @@ pub(crate) fn arn_matches<P: Pattern + ?Sized>(pattern: &P, arn: &str, rules: Ru
         while pattern.token(to).is_some_and(|t| number == ARN_PARTS || t != Token::Byte(b':')) {
             to += 1;
         }
-        if !matches(pattern, from..to, part.as_bytes(), rules) {
+        if !matches(pattern, from..to, part.as_bytes(), rules, budget) {
             return Truth::False;
         }
         from = to + 1;
@@ -295,7 +349,8 @@ mod tests {
             assert_eq!(wildcard_matches(pattern, text), expected, "{pattern} {text}");
         }
         for (pattern, expected) in [("?", true), ("??", false)] {
-            let strict = bytes_match(pattern.as_bytes(), "😀".as_bytes(), Rules::Strict);
+            let strict =
+                bytes_match(pattern.as_bytes(), "😀".as_bytes(), Rules::Strict, Budget::UNLIMITED);
             assert_eq!(strict, expected, "{pattern}");
         }
     }
@@ -304,12 +359,13 @@ mod tests {
         #[test]
         fn searching_between_stars_is_matching_step_by_step(
             pattern in "[abé*?]{0,8}|\\*[abx*]{0,8}",
-            text in "[abcéx😀]{0,12}",
+            text in "[abcéx😀]{0,12}|[ab]{0,4}c{300}[abx]{0,6}",
         ) {
             let step_by_step =
-                matches(pattern.as_bytes(), 0..pattern.len(), text.as_bytes(), Rules::Aws);
+                matches(pattern.as_bytes(), 0..pattern.len(), text.as_bytes(), Rules::Aws, Budget::UNLIMITED);
             prop_assert_eq!(wildcard_matches(&pattern, &text), step_by_step);
-            prop_assert_eq!(Cut::new(&pattern).matches(text.as_bytes()), step_by_step);
+            let cut = Cut::new(&pattern).matches(text.as_bytes(), Budget::UNLIMITED);
+            prop_assert_eq!(cut, step_by_step);
         }
     }
 
@@ -365,10 +421,10 @@ mod tests {
             ("arn:aws:s3:::b", "arn:aws:s3", Unknown),
             ("arn:aws:s3:::b", "", Unknown),
         ] {
-            let found = arn_matches(pattern.as_bytes(), arn, Rules::Aws);
+            let found = arn_matches(pattern.as_bytes(), arn, Rules::Aws, Budget::UNLIMITED);
             assert_eq!(found, expected, "{pattern} {arn}");
             let is_short = pattern.matches(':').count() < 5;
-            let strict = arn_matches(pattern.as_bytes(), arn, Rules::Strict);
+            let strict = arn_matches(pattern.as_bytes(), arn, Rules::Strict, Budget::UNLIMITED);
             assert_eq!(strict, if is_short { Unknown } else { expected }, "{pattern} {arn}");
         }
     }

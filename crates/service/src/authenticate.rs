@@ -9,10 +9,17 @@ use tidegate_authn::{
 use tidegate_model::{
     AccountState, CallerRef, Need, Resolved, Subject, command::caller_kind, record::Tag,
 };
-use tidegate_policy::{AccountId, Arn, Context, Organization, UnixMillis};
+use tidegate_policy::{
+    AccountId, Arn, Budget, Context, Organization, Request, UnixMillis, WorkLimit,
+};
 use tidegate_replica::GroupId;
 
 use crate::{CheckLog, Denial, Reason, ServiceError, View, check_standing, federation};
+
+/// The work that authorizing an API request may do on a serving thread: a few tens of milliseconds,
+/// and thousands of times what is typical. Headers and tags are condition values, so without a
+/// limit a caller could match long values against all of its own patterns.
+pub(crate) const ENFORCEMENT_STEPS: u64 = 20_000_000;
 
 /// Somebody who proved who he is.
 #[derive(Clone, Debug)]
@@ -232,39 +239,44 @@ impl Caller {
 /// Refuses unless the caller's policies allow everything that an operation needs.
 ///
 /// # Errors
-/// `AccessDenied` with AWS's sentence, and the encoded message for whoever may read it.
+/// `AccessDenied` with AWS's sentence, and the encoded message for whoever may read it;
+/// `LimitExceeded` if evaluating the policies takes too much work.
 pub fn check_needs(caller: &Caller, needs: &[Need]) -> Result<(), ServiceError> {
+    check_needs_within(caller, needs, WorkLimit::new(ENFORCEMENT_STEPS).budget())
+}
+
+/// Like [`check_needs`], within `budget`.
+pub(crate) fn check_needs_within(
+    caller: &Caller,
+    needs: &[Need],
+    budget: Budget<'_>,
+) -> Result<(), ServiceError> {
     for need in needs {
         need.check_root(&caller.resolved)?;
-        let refused = need.decide(
-            &caller.resolved,
-            &caller.context,
-            caller.organization.as_deref(),
-            |request, decision| {
-                if let Some(checks) = &caller.checks {
-                    checks.record(need.action(), need.resource(), decision);
-                }
-                let sentence = decision.denied_sentence(request)?;
-                Some(
-                    ServiceError::new(Reason::AccessDenied, sentence)
-                        .denying(Denial::new(request, decision)),
-                )
-            },
-        );
-        let refused = refused.transpose();
+        let evaluate = |request: &Request<'_>| -> Result<(), ServiceError> {
+            let decision = caller.resolved.authorize(&Request { budget, ..*request });
+            budget.check()?;
+            if let Some(checks) = &caller.checks {
+                checks.record(need.action(), need.resource(), &decision);
+            }
+            let Some(sentence) = decision.denied_sentence(request) else { return Ok(()) };
+            let denial = Denial::new(request, &decision);
+            Err(ServiceError::new(Reason::AccessDenied, sentence).denying(denial))
+        };
+        let (principal, organization) =
+            (&caller.resolved.principal, caller.organization.as_deref());
+        let result = need
+            .with_request(principal, &caller.context, organization, evaluate)
+            .unwrap_or_else(|error| Err(ServiceError::new(Reason::Internal, error.to_string())));
         tracing::debug!(
             target: "tidegate::needs",
             caller = &*caller.resolved.principal.arn,
             action = need.action(),
             resource = need.resource(),
             keys = %need.keys().map(|(key, _)| key).collect::<Vec<_>>().join(" "),
-            allowed = refused.is_none(),
+            allowed = result.is_ok(),
         );
-        if let Some(refused) = refused {
-            return Err(
-                refused.unwrap_or_else(|e| ServiceError::new(Reason::Internal, e.to_string()))
-            );
-        }
+        result?;
     }
     Ok(())
 }
@@ -293,11 +305,12 @@ pub(crate) fn check_principal(
     caller: &Caller,
     action: &str,
     found: &Resolved,
+    budget: Budget<'_>,
 ) -> Result<(), ServiceError> {
     let mut need = Need::new(action, Subject::recorded(&found.principal.principal_arn));
     for (key, value) in found.principal.tags.iter() {
         need = need.with(&format!("aws:ResourceTag/{key}"), &**value);
         need = need.with(&format!("iam:ResourceTag/{key}"), &**value);
     }
-    check_needs(caller, &[need])
+    check_needs_within(caller, &[need], budget)
 }

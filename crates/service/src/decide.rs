@@ -1,23 +1,27 @@
-//! Decisions about any principal of the view.
+//! Decisions and explanations for any principal of the caller's account.
+//!
+//! This module resolves the principal and checks that the caller may ask about it; `evaluate`
+//! reaches the decision.
 
-use std::{
-    borrow::Cow,
-    sync::{Arc, LazyLock},
-};
+mod evaluate;
+mod role;
+
+use std::sync::{Arc, LazyLock};
 
 use tidegate_model::{
-    AccountState, CallerRef, Resolved,
+    AccountState, CallerRef, Need, Resolved,
     region::{Quarantine, Subject},
 };
 use tidegate_policy::{
-    AccountId, Action, ActionError, Arn, Context, Decision, Effect, Explanation, Principal,
-    Request, SessionContext, UnixMillis, explain,
+    Action, ActionError, Arn, Budget, Context, Decision, Effect, Explanation, Request, UnixMillis,
 };
 use tidegate_replica::GroupId;
 
+pub use self::evaluate::other_account;
+use self::evaluate::{Evaluation, Verdict};
 use crate::{
     Caller, Denial, Reason, ServiceError, View,
-    authenticate::{check, check_principal},
+    authenticate::{check_needs_within, check_principal},
     shown::is_shown,
     standing::{check_standing, contained, sentence},
 };
@@ -40,7 +44,7 @@ pub enum Insight {
 ///
 /// # Errors
 /// [`Reason::AccessDenied`]: a statement denies the action.
-pub fn insight(caller: &Caller) -> Result<Insight, ServiceError> {
+pub fn insight(caller: &Caller, budget: Budget<'_>) -> Result<Insight, ServiceError> {
     static AUTHORIZE: LazyLock<Result<Action, ActionError>> =
         LazyLock::new(|| Action::parse("tidegate:Authorize"));
     let action =
@@ -48,9 +52,11 @@ pub fn insight(caller: &Caller) -> Result<Insight, ServiceError> {
     let principal = &caller.resolved.principal;
     let request = Request {
         organization: caller.organization.as_deref(),
+        budget,
         ..Request::new(principal, action, &principal.principal_arn, &caller.context)
     };
     let decision = caller.resolved.authorize(&request);
+    budget.check()?;
     match decision.effect {
         Effect::Allow => Ok(Insight::Reasons),
         Effect::ImplicitDeny => Ok(Insight::YesOrNo),
@@ -133,10 +139,11 @@ fn subject(
     question: &Question<'_>,
     permission: &str,
     now: UnixMillis,
+    budget: Budget<'_>,
 ) -> Result<(Arc<Resolved>, GroupId), ServiceError> {
     let principal = question.principal;
     if is_shown(principal) {
-        return shown_subject(view, caller, question.shown.as_ref(), permission, now);
+        return shown_subject(view, caller, question.shown.as_ref(), permission, now, budget);
     }
     if principal.is_empty() || *principal == *caller.resolved.principal.arn {
         return Ok((Arc::clone(&caller.resolved), caller.group));
@@ -150,9 +157,11 @@ fn subject(
         return Err(ServiceError::new(Reason::AccessDenied, message));
     }
     let found = principal_of(view.account(account)?, principal, &arn);
-    match &found {
-        Ok(Some(resolved)) => check_principal(caller, permission, resolved)?,
-        _ => check(caller, permission, principal)?,
+    if let Ok(Some(resolved)) = &found {
+        check_principal(caller, permission, resolved, budget)?;
+    } else {
+        let need = Need::new(permission, tidegate_model::Subject::recorded(principal));
+        check_needs_within(caller, &[need], budget)?;
     }
     Ok((found?.ok_or_else(|| no_principal(principal))?, view.group_of(account)?))
 }
@@ -164,6 +173,7 @@ fn shown_subject(
     shown: Option<&CallerRef>,
     permission: &str,
     now: UnixMillis,
+    budget: Budget<'_>,
 ) -> Result<(Arc<Resolved>, GroupId), ServiceError> {
     let shown =
         shown.ok_or_else(|| invalid("no node of this cluster has shown this caller".to_owned()))?;
@@ -173,7 +183,7 @@ fn shown_subject(
     }
     let state = view.account(caller.account)?;
     let resolved = state.resolve(shown, now.0)?;
-    check_principal(caller, permission, &resolved)?;
+    check_principal(caller, permission, &resolved, budget)?;
     check_standing(view, state, shown, &resolved, now)?;
     Ok((resolved, view.group_of(caller.account)?))
 }
@@ -207,54 +217,29 @@ fn principal_of(
     })
 }
 
-/// The principal as the question describes it. Who may ask about another also says what its temporary credentials know, such as
-/// `aws:MultiFactorAuthPresent`; those of the caller, and of one who was shown, are known.
-fn described<'a>(
-    subject: &'a Arc<Resolved>,
-    caller: &Caller,
-    question: &Question<'_>,
-) -> Cow<'a, Principal> {
-    let is_known = question.shown.is_some() || Arc::ptr_eq(subject, &caller.resolved);
-    let session = if is_known { None } else { SessionContext::from_context(&question.context) };
-    match session {
-        Some(session) => Cow::Owned(subject.principal.clone().with_session(session)),
-        None => Cow::Borrowed(&subject.principal),
-    }
-}
-
-/// Whose the resource of a question is, and the question's context with what the cluster knows of that
-/// account. Where the ARN names no account, as that of a bucket, whoever asks may say it.
-fn owned<'q>(
-    view: &View,
-    caller: &Caller,
-    question: &'q Question<'_>,
-) -> (Option<AccountId>, Cow<'q, Context>) {
-    let context = &question.context;
-    let said = || context.get("aws:ResourceAccount")?.as_slice().first()?.parse().ok();
-    let owner = AccountId::in_arn(question.resource).or_else(said);
-    let other = owner.filter(|owner| *owner != caller.account);
-    let is_member = other.is_some_and(|o| view.directory.account(o).is_some());
-    match caller.organization.as_deref().filter(|_| is_member) {
-        Some(organization) => {
-            let context = context.clone().with("aws:ResourceOrgID", organization.id());
-            let paths = organization.paths().to_vec();
-            (owner, Cow::Owned(context.with("aws:ResourceOrgPaths", paths)))
-        }
-        None => (owner, Cow::Borrowed(context)),
-    }
-}
-
 impl Answered {
+    /// Combines the result of the policies with the principal's quarantine status.
+    fn new(
+        view: &View,
+        caller: &Caller,
+        (subject, group): (Arc<Resolved>, GroupId),
+        (decision, sentence): (Decision, Option<String>),
+        now: UnixMillis,
+    ) -> Self {
+        Self { decision, sentence, quarantine: None, group, subject: Arc::clone(&subject) }
+            .unless_contained(view, caller, &subject, now)
+    }
+
     /// Yes or no: nothing that tells of policies, and one kind of deny.
-    fn without_reasons(mut self, request: &Request<'_>) -> Self {
+    fn without_reasons(mut self, question: &Question<'_>) -> Self {
         self.decision.statements.clear();
         self.decision.policy_type = None;
         if self.decision.effect != Effect::Allow {
             self.decision.effect = Effect::ImplicitDeny;
-            let Request { principal, action, resource, .. } = request;
+            let Question { action, resource, .. } = question;
             let on = if *resource == "*" { "" } else { " on resource: " };
             let resource = if *resource == "*" { "" } else { resource };
-            let arn = &principal.arn;
+            let arn = &self.subject.principal.arn;
             let sentence =
                 format!("User: {arn} is not authorized to perform: {action}{on}{resource}");
             self.sentence = Some(sentence);
@@ -297,69 +282,90 @@ pub fn general_keys(now: UnixMillis) -> Context {
         .with("aws:ViaAWSService", false)
 }
 
-/// Decides one question on a view at the time `now`, which its context knows by [`general_keys`]. A deny
-/// is an answer. `insight`: what the
-/// caller learns of himself.
+/// Decides one request. A deny is a result, not an error. The question's context must include
+/// [`general_keys`] for `now`.
+///
+/// # Errors
+/// `AccessDenied` if the caller may not ask about the principal; `NoSuchEntity`; `ValidationError`;
+/// `LimitExceeded` if `budget` runs out.
 pub fn decide(
     view: &View,
     caller: &Caller,
     insight: Insight,
     question: &Question<'_>,
     now: UnixMillis,
+    budget: Budget<'_>,
 ) -> Result<Answered, ServiceError> {
-    let (subject, group) = subject(view, caller, question, "tidegate:Authorize", now)?;
-    let action = Action::parse(question.action).map_err(|e| invalid(e.to_string()))?;
-    check_resource(&action, question.resource, caller)?;
-    let principal = described(&subject, caller, question);
-    let (owner, context) = owned(view, caller, question);
-    let request = Request {
-        owner,
-        organization: caller.organization.as_deref(),
-        ..Request::new(&principal, &action, question.resource, &context)
-    };
-    let decision = subject.authorize(&request);
-    let sentence = decision.denied_sentence(&request);
-    let about = Arc::clone(&subject);
-    let answered = Answered { decision, sentence, quarantine: None, group, subject: about };
-    let answered = answered.unless_contained(view, caller, &subject, now);
-    let own = Arc::ptr_eq(&subject, &caller.resolved);
-    Ok(if own && insight == Insight::YesOrNo {
-        answered.without_reasons(&request)
-    } else {
-        answered
-    })
+    let subject = subject(view, caller, question, "tidegate:Authorize", now, budget)?;
+    let is_own = Arc::ptr_eq(&subject.0, &caller.resolved);
+    let Verdict { decision, sentence, .. } =
+        evaluation(view, caller, &subject.0, question, now, budget)?.run()?;
+    let answered = Answered::new(view, caller, subject, (decision, sentence), now);
+    let is_redacted = is_own && insight == Insight::YesOrNo;
+    Ok(if is_redacted { answered.without_reasons(question) } else { answered })
 }
 
-/// Decides one question and says why: what the policies say, also of somebody who is contained.
+/// Like [`decide`], with the reasons. The explanation disregards a quarantine of the principal.
 pub fn explain_question(
     view: &View,
     caller: &Caller,
     question: &Question<'_>,
     now: UnixMillis,
+    budget: Budget<'_>,
 ) -> Result<(Answered, Explanation), ServiceError> {
     let permission = "tidegate:Explain";
-    let (subject, group) = subject(view, caller, question, permission, now)?;
-    if Arc::ptr_eq(&subject, &caller.resolved) {
-        check_principal(caller, permission, &caller.resolved)?;
+    let subject = subject(view, caller, question, permission, now, budget)?;
+    if Arc::ptr_eq(&subject.0, &caller.resolved) {
+        check_principal(caller, permission, &caller.resolved, budget)?;
     }
+    let evaluation = evaluation(view, caller, &subject.0, question, now, budget)?;
+    let explanation = Evaluation { is_explained: true, ..evaluation }.run()?.into_explanation();
+    let result = (explanation.decision.clone(), explanation.sentence.clone());
+    Ok((Answered::new(view, caller, subject, result, now), explanation))
+}
+
+/// Predicts whether the caller's own request for `action` on `resource` would be allowed, given the
+/// caller's request context. It needs no permission and records nothing.
+///
+/// # Errors
+/// `ValidationError`; `LimitExceeded` if `budget` runs out.
+pub fn predict(
+    view: &View,
+    caller: &Caller,
+    action: &str,
+    resource: &str,
+    now: UnixMillis,
+    budget: Budget<'_>,
+) -> Result<Decision, ServiceError> {
+    let context = caller.context.clone();
+    let question = Question { principal: "", shown: None, action, resource, context };
+    Ok(evaluation(view, caller, &caller.resolved, &question, now, budget)?.run()?.decision)
+}
+
+/// Validates the action and resource of `question`, and prepares its evaluation.
+fn evaluation<'a>(
+    view: &'a View,
+    caller: &'a Caller,
+    subject: &'a Arc<Resolved>,
+    question: &'a Question<'a>,
+    now: UnixMillis,
+    budget: Budget<'a>,
+) -> Result<Evaluation<'a>, ServiceError> {
     let action = Action::parse(question.action).map_err(|e| invalid(e.to_string()))?;
     check_resource(&action, question.resource, caller)?;
-    let principal = described(&subject, caller, question);
-    let (owner, context) = owned(view, caller, question);
-    let request = Request {
-        owner,
-        organization: caller.organization.as_deref(),
-        ..Request::new(&principal, &action, question.resource, &context)
-    };
-    let explanation = explain(&subject.policies, &request);
-    let answered = Answered {
-        decision: explanation.decision.clone(),
-        sentence: explanation.sentence.clone(),
-        quarantine: None,
-        group,
-        subject: Arc::clone(&subject),
-    };
-    Ok((answered.unless_contained(view, caller, &subject, now), explanation))
+    let own = Arc::ptr_eq(subject, &caller.resolved).then_some(&caller.reference);
+    Ok(Evaluation {
+        view,
+        caller,
+        subject,
+        credentials: question.shown.as_ref().or(own),
+        action,
+        resource: question.resource,
+        context: &question.context,
+        now,
+        budget,
+        is_explained: false,
+    })
 }
 
 #[cfg(test)]

@@ -210,6 +210,12 @@ impl From<AuthnError> for ServiceError {
     }
 }
 
+impl From<tidegate_policy::Exhausted> for ServiceError {
+    fn from(error: tidegate_policy::Exhausted) -> Self {
+        Self::new(Reason::LimitExceeded, error.to_string())
+    }
+}
+
 impl From<Rejection> for ServiceError {
     fn from(r: Rejection) -> Self {
         let reason = match r.kind() {

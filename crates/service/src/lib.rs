@@ -31,6 +31,7 @@ pub use contain::{
 };
 pub use decide::{
     Answered, Insight, QUESTIONS_MAX, Question, decide, explain_question, general_keys, insight,
+    other_account, predict,
 };
 pub use denial::{AUTHORIZATION_MESSAGE_MAX, Denial, decode_authorization_message};
 pub use error::{Reason, ServiceError};

@@ -4,23 +4,29 @@ mod assume_root;
 mod attributes;
 mod instance;
 mod issue;
+pub(crate) mod trust;
 mod user;
 
 use std::{sync::Arc, time::Duration};
 
 use tidegate_authn::{ClusterKey, Session, SessionKind};
 use tidegate_model::{
-    AccountState, EntityKind,
+    AccountState,
     command::caller_kind,
     record::{Role, Tag},
     region::{CLOCK_SKEW_MAX_MILLIS, Subject, void_before},
 };
 use tidegate_policy::{
-    AccountId, Action, Arn, CompiledPolicy, Context, Organization, PolicySet, PolicySource,
-    Principal, PrincipalKind, Request, ResourceFacts, SessionContext, UnixMillis, authorize,
+    Action, Arn, Context, Principal, PrincipalKind, Request, ResourceFacts, SessionContext,
+    UnixMillis, WorkLimit, authorize,
 };
 
-pub(crate) use self::issue::{Order, check_policies, issue};
+use self::trust::{TargetRole, TrustCheck, is_granted, required_actions};
+pub(crate) use self::{
+    assume_root::check_root_target,
+    attributes::attributes,
+    issue::{Order, check_policies, issue},
+};
 pub use self::{
     assume_root::{AssumeRoot, assume_root},
     attributes::{check_tags, describe},
@@ -29,9 +35,8 @@ pub use self::{
     user::{GetFederationToken, get_federation_token, get_session_token},
 };
 use crate::{
-    Caller, Denial, Reason, ServiceError, View, check_standing, judge,
-    standing::{contained, lineage_across, refusal},
-    trusted::is_borrowed,
+    Caller, Denial, Reason, ServiceError, View, authenticate::ENFORCEMENT_STEPS, check_standing,
+    judge, standing::lineage_across,
 };
 
 /// Asks for a session of a role.
@@ -87,79 +92,37 @@ pub(crate) fn check_session_name(name: &str) -> Result<(), ServiceError> {
     )))
 }
 
-/// One caller asking for a session of one role: what its trust policy and the caller's own policies are asked with.
-struct Asking<'a> {
-    principal: Principal,
-    set: PolicySet,
-    /// The role's own ARN.
-    role_arn: &'a str,
-    role_account: AccountId,
-    facts: ResourceFacts,
-    organization: Option<Arc<Organization>>,
-    context: Context,
+/// Returns the caller's principal, with the MFA code that came with the request.
+fn principal_with_mfa(caller: &Caller, mfa_at: Option<u64>, now: UnixMillis) -> Principal {
+    let mut principal = caller.resolved.principal.clone();
+    if let Some(at) = mfa_at {
+        let session = principal.session.as_deref().cloned().unwrap_or_default();
+        let age = Duration::from_millis(now.0.saturating_sub(at));
+        principal.session = Some(Arc::new(SessionContext::with_mfa(session, age)));
+    }
+    principal
 }
 
-impl<'a> Asking<'a> {
-    fn new(
-        caller: &Caller,
-        request: &'a AssumeRole,
-        (role_account, role): (AccountId, &Role),
-        trust: Arc<CompiledPolicy>,
-        now: UnixMillis,
-    ) -> Self {
-        let mut principal = caller.resolved.principal.clone();
-        if let Some(at) = request.mfa_at {
-            let session = principal.session.as_deref().cloned().unwrap_or_default();
-            let age = Duration::from_millis(now.0.saturating_sub(at));
-            principal.session = Some(Arc::new(SessionContext::with_mfa(session, age)));
-        }
-        let mut context =
-            caller.context.clone().with("sts:RoleSessionName", &*request.session_name);
-        if !request.external_id.is_empty() {
-            context.insert("sts:ExternalId", request.external_id.as_str());
-        }
-        let mut tags = Vec::new();
-        for tag in &role.tags {
-            context.insert(&format!("iam:ResourceTag/{}", tag.key), tag.value.as_str());
-            tags.push((tag.key.as_str().into(), tag.value.as_str().into()));
-        }
-        Self {
-            principal,
-            set: PolicySet { resource: Some(trust), ..caller.resolved.policies.clone() },
-            role_arn: &request.role_arn,
-            role_account,
-            facts: ResourceFacts {
-                tags,
-                organization: caller.organization.clone(),
-                ..ResourceFacts::default()
-            },
-            organization: caller.organization.clone(),
-            context,
-        }
+/// Fails unless the trust policy and the caller's own policies allow `action`.
+fn enforce(
+    trust: &TrustCheck<'_>,
+    action: &str,
+    checks: Option<&crate::CheckLog>,
+) -> Result<(), ServiceError> {
+    let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
+    let limit = WorkLimit::new(ENFORCEMENT_STEPS);
+    let request = trust.request(&parsed, limit.budget());
+    let decision = authorize(&trust.policies, &request);
+    limit.budget().check()?;
+    let is_granted = is_granted(&decision);
+    if let Some(checks) = checks.filter(|_| is_granted || !decision.is_allowed()) {
+        checks.record(action, request.resource, &decision);
     }
-
-    /// Refuses unless the role's trust policy and, unless that names the caller itself, the caller's own policies allow the action.
-    fn check(&self, action: &str, witness: Option<crate::Witness>) -> Result<(), ServiceError> {
-        let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
-        let asked = Request {
-            resource_account: Some(self.role_account),
-            resource_facts: Some(&self.facts),
-            organization: self.organization.as_deref(),
-            ..Request::new(&self.principal, &parsed, self.role_arn, &self.context)
-        };
-        let decision = authorize(&self.set, &asked);
-        // A trust policy must allow: an identity policy alone is not enough.
-        let trusted =
-            decision.statements.iter().any(|s| matches!(s.policy.source(), PolicySource::Trust(_)));
-        if let Some(witness) = witness.filter(|_| trusted || !decision.is_allowed()) {
-            witness(action, self.role_arn, &decision);
-        }
-        if decision.is_allowed() && trusted {
-            return Ok(());
-        }
-        let error = denied(&self.principal.arn, action, self.role_arn);
-        Err(error.denying(Denial::new(&asked, &decision)))
+    if is_granted {
+        return Ok(());
     }
+    let error = denied(&request.principal.arn, action, request.resource);
+    Err(error.denying(Denial::new(&request, &decision)))
 }
 
 /// A refusal that tells nothing of the role, not even whether it is there: of roles of other accounts,
@@ -169,12 +132,14 @@ fn unexplained(caller: &Caller, request: &AssumeRole, action: &str) -> ServiceEr
     let error = denied(&principal.arn, action, &request.role_arn);
     let Ok(action) = Action::parse(action) else { return error };
     let context = caller.context.clone().with("sts:RoleSessionName", &*request.session_name);
+    let limit = WorkLimit::new(ENFORCEMENT_STEPS);
     let asked = Request {
         organization: caller.organization.as_deref(),
+        budget: limit.budget(),
         ..Request::new(principal, &action, &request.role_arn, &context)
     };
     let own = authorize(&caller.resolved.policies, &asked);
-    error.denying(Denial::new(&asked, &own))
+    if limit.budget().is_exhausted() { error } else { error.denying(Denial::new(&asked, &own)) }
 }
 
 fn denied(caller: &str, action: &str, role: &str) -> ServiceError {
@@ -188,7 +153,12 @@ fn denied(caller: &str, action: &str, role: &str) -> ServiceError {
 /// # Errors
 /// The caller is a root user.
 pub fn check_may_assume(caller: &Caller) -> Result<(), ServiceError> {
-    if caller.resolved.principal.kind != PrincipalKind::Root {
+    check_not_root(&caller.resolved.principal)
+}
+
+/// Like [`check_may_assume`], for any principal.
+pub(crate) fn check_not_root(principal: &Principal) -> Result<(), ServiceError> {
+    if principal.kind != PrincipalKind::Root {
         return Ok(());
     }
     let message = "Roles may not be assumed by root accounts.";
@@ -229,47 +199,30 @@ pub fn assume_role(
 ) -> Result<AssumedRole, ServiceError> {
     check_may_assume(caller)?;
     let no_arn = |_| invalid(format!("{} is invalid", request.role_arn));
-    let arn = Arn::parse(&request.role_arn).map_err(no_arn)?;
+    Arn::parse(&request.role_arn).map_err(no_arn)?;
     let name = request.session_name.as_str();
     check_session_name(name)?;
     let (tags, transitive) = (&request.tags, &request.transitive_tag_keys);
-    let attributes =
-        attributes::attributes(&caller.reference, tags, transitive, &request.source_identity)?;
-    let nobody = || unexplained(caller, request, "sts:AssumeRole");
-    let account = arn.account_id().ok_or_else(nobody)?;
-    // Nobody learns which other accounts there are.
-    let state =
-        view.account(account).map_err(|e| if account == caller.account { e } else { nobody() })?;
-    // Names are found without regard to case and path: the ARN has to be the role's own, letter by letter.
-    let role = match state.named(&request.role_arn) {
-        Some((EntityKind::Role, name)) => &state.role(name).ok_or_else(nobody)?.value,
-        _ => return Err(nobody()),
-    };
-    if account != caller.account
-        && is_borrowed(view, role, caller.account, &caller.resolved.principal.entity_id)
-    {
-        return Err(nobody());
+    let attributes = attributes(&caller.reference, tags, transitive, &request.source_identity)?;
+    let principal = principal_with_mfa(caller, request.mfa_at, now);
+    let target = TargetRole::find(view, caller.account, &principal, &request.role_arn)?
+        .ok_or_else(|| unexplained(caller, request, "sts:AssumeRole"))?;
+    let (state, role, account) = (target.state, target.role, target.state.id());
+    let mut context = caller.context.clone().with("sts:RoleSessionName", name);
+    if !request.external_id.is_empty() {
+        context.insert("sts:ExternalId", request.external_id.as_str());
     }
-    let trust = state.trust(&role.name).ok_or_else(nobody)?;
-    let mut asking = Asking::new(caller, request, (account, role), trust, now);
-    describe(&mut asking.context, tags, transitive, &attributes.source_identity);
-    let check = |action| {
-        let own = account == caller.account;
-        // The caller's trail tells nothing of another account's trust policy.
-        asking
-            .check(action, caller.witness.filter(|_| own))
-            .map_err(|e| if own { e } else { unexplained(caller, request, action) })
-    };
-    check("sts:AssumeRole")?;
-    // Also for what the caller's session hands on: each role in a chain must take it.
-    if !attributes.tags.is_empty() {
-        check("sts:TagSession")?;
-    }
-    if !attributes.source_identity.is_empty() {
-        check("sts:SetSourceIdentity")?;
+    describe(&mut context, tags, transitive, &attributes.source_identity);
+    let organization = caller.organization.clone();
+    let trust = target.check(&principal, &caller.resolved.policies, context, organization);
+    let is_own = account == caller.account;
+    for action in required_actions(&attributes) {
+        // The caller's audit record reveals nothing about another account's trust policy.
+        enforce(&trust, action, caller.checks.as_ref().filter(|_| is_own))
+            .map_err(|error| if is_own { error } else { unexplained(caller, request, action) })?;
     }
     let seconds = seconds(caller, request.duration_seconds, role)?;
-    let lineage = may_begin(view, caller, state, &role.id, now)?;
+    let lineage = may_begin(view, caller, &target, now)?;
     check_policies(&request.policies)?;
     let order = Order {
         kind: SessionKind::Role,
@@ -304,19 +257,14 @@ pub(crate) fn facts_of_role(view: &View, role: &Role, context: &mut Context) -> 
 fn may_begin(
     view: &View,
     caller: &Caller,
-    state: &AccountState,
-    role_id: &str,
+    target: &TargetRole<'_>,
     now: UnixMillis,
 ) -> Result<Vec<String>, ServiceError> {
     let callers = view.account(caller.account)?;
     check_standing(view, callers, &caller.reference, &caller.resolved, now)?;
     let own = Subject::caller(&caller.reference, &caller.resolved);
-    let account = state.id().as_u64();
-    let begun = Subject { account, root: false, entity: role_id, access_key: "", lineage: &[] };
-    if let Some(quarantine) = contained(view, state, &begun, now) {
-        return Err(refusal(quarantine));
-    }
-    lineage_of(&own, account)
+    target.check_not_quarantined(view, now)?;
+    lineage_of(&own, target.state.id().as_u64())
 }
 
 /// By whom a session of the account `to` comes to be that the subject begins.

@@ -41,8 +41,6 @@ impl ResourceRef<'_> {
 
     /// Returns the permission required to perform `action` on this resource.
     pub(super) fn permission(self, account: &AccountState, action: &str) -> Need {
-        let need = Need::new(action, self.resolve(account));
-        // `GetRole` is the only read for which AWS sets `iam:PermissionsBoundary`.
-        if action == "iam:GetRole" { need.with_own_boundary() } else { need }
+        Need::new(action, self.resolve(account))
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     ResourceFacts, SessionContext, Statement, Version,
 };
 
-use super::{FailedElement, Place, check::lists};
+use super::{FailedElement, Place, check::lists, place::Written};
 
 /// One change.
 #[derive(Clone, Debug)]
@@ -119,6 +119,9 @@ pub struct RequestChange {
     pub bringer: Bringer,
 }
 
+/// The cost of copying a principal and its policy set, in steps.
+const SCENE_STEPS: usize = 1_000;
+
 /// The value that is tried where any would do.
 const ANY_VALUE: &str = "any";
 
@@ -150,6 +153,8 @@ impl PolicyChange {
 impl Scene {
     /// The scene with all changes made; `None` where one can't be made, or would make a policy that can't be read.
     pub(super) fn with(set: &PolicySet, request: &Request<'_>, changes: &[Change]) -> Option<Self> {
+        let budget = request.budget;
+        (budget.spend(SCENE_STEPS) && budget.spend(request.context.clone_cost())).then_some(())?;
         let mut scene = Self {
             set: set.clone(),
             principal: request.principal.clone(),
@@ -281,6 +286,7 @@ fn edited(
 ) -> Option<Edited> {
     let (_, list) = lists(set, slot.policy_type).find(|(level, _)| *level == slot.level)?;
     let old = list.get(slot.index);
+    request.budget.spend(old.map_or(0, |policy| 3 * Written::cost(policy))).then_some(())?;
     let mut document = match old {
         Some(policy) => policy.document()?,
         None => empty(kind(slot.policy_type)),

@@ -27,6 +27,9 @@ pub enum Spared {
     Named,
     /// In the resource's own account the caller's policies are enough.
     SameAccount,
+    /// The role does not exist or belongs to another account, so its trust policy is not shown.
+    /// Unlike the other variants, this policy does have to allow.
+    Undisclosed,
 }
 
 /// How a check came out.

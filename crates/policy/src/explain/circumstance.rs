@@ -28,7 +28,9 @@ impl Beside<'_> {
         let statement = self.written.statement(self.index)?;
         let entry = statement.conditions.get(compared.number)?;
         let bringer = bringer(&entry.key)?;
+        self.request.budget.check().ok()?;
         let values = self.values(entry, compared);
+        self.request.budget.retain(values.len()).then_some(())?;
         values.into_iter().find_map(|(value, pattern)| {
             let key = entry.key.to_string();
             let change = Change::Request(RequestChange { key, value, pattern, bringer });

@@ -95,6 +95,11 @@ pub(super) fn hear(policies: &[Arc<CompiledPolicy>], hearing: Hearing<'_>) -> He
             if !speaks && !nearly_speaks(statement, hearing.request) {
                 continue;
             }
+            // Finding an element's line and column reads the policy's text.
+            let elements = statement.conditions.len() + 3;
+            if !hearing.request.budget.spend(elements * policy.text().len() / 2) {
+                return heard;
+            }
             let comparison = Comparison { policy, written: &written, index, statement, hearing };
             let failures = comparison.failures();
             let (effect, found) = (statement.effect, comparison.reference());
@@ -178,7 +183,7 @@ impl Comparison<'_> {
             let actual = names.iter().take(if own == behind { 1 } else { 2 }).cloned().collect();
             failures.push(self.listed(FailedElement::Principal, negated, listed, actual));
         }
-        if !statement.covers_resource(request) {
+        if !statement.covers_resource(request) && request.budget.retain(request.resource.len()) {
             let (negated, listed) = written.map(resources).unwrap_or_default();
             let actual = vec![request.resource.to_owned()];
             failures.push(self.listed(FailedElement::Resource, negated, listed, actual));
@@ -198,9 +203,11 @@ impl Comparison<'_> {
         let names = element == FailedElement::Resource;
         let resolved = if names { self.resolved(&wanted) } else { None };
         let hint = match (element, negated, actual.as_slice()) {
-            (FailedElement::Resource, false, [actual]) => self
-                .of_version(&wanted, actual)
-                .or_else(|| Hint::among(resolved.as_ref().unwrap_or(&wanted), actual)),
+            (FailedElement::Resource, false, [actual]) => {
+                self.of_version(&wanted, actual).or_else(|| {
+                    Hint::among(resolved.as_ref().unwrap_or(&wanted), actual, request.budget)
+                })
+            }
             (FailedElement::Action, false, [actual]) => Hint::of_action(&wanted, actual),
             _ => None,
         };
@@ -234,7 +241,9 @@ impl Comparison<'_> {
         let wanted: Vec<String> = entry.values.iter().map(ToString::to_string).collect();
         let key = Key::new(&entry.key);
         let values = key.values(request);
-        let actual: Vec<String> = values.iter().flat_map(|v| v.iter()).map(str::to_owned).collect();
+        let is_paid = |value: &&str| request.budget.retain(size_of::<String>() + value.len());
+        let actual = values.iter().flat_map(|v| v.iter()).take_while(is_paid);
+        let actual: Vec<String> = actual.map(str::to_owned).collect();
         let takes_variables = entry.operator.takes_variables();
         let resolved = if takes_variables { self.resolved(&wanted) } else { None };
         let mut missing_keys: Vec<String> = Vec::new();
@@ -247,8 +256,11 @@ impl Comparison<'_> {
         let hint = match actual.as_slice() {
             [actual] if entry.operator.minds_case() => {
                 let here = resolved.as_ref().unwrap_or(&wanted);
-                let case = || Hint::among(here, actual).filter(|h| matches!(h, Hint::Case { .. }));
-                let wildcard = Hint::of_operator(entry.operator, here, actual);
+                let case = || {
+                    Hint::among(here, actual, request.budget)
+                        .filter(|h| matches!(h, Hint::Case { .. }))
+                };
+                let wildcard = Hint::of_operator(entry.operator, here, actual, request.budget);
                 self.of_version(&wanted, actual).or(wildcard).or_else(case)
             }
             _ => None,

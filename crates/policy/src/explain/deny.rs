@@ -20,6 +20,9 @@ pub(super) fn to_undo_a_deny(obstacle: &Obstacle<'_>) -> Vec<Vec<Change>> {
     let mut tries = Vec::new();
     for found in denying {
         let policy = &found.statement.policy;
+        if !obstacle.request.budget.spend(Written::cost(policy)) {
+            break;
+        }
         let written = Written::new(policy);
         tries.extend(with_another_request(obstacle, found, &written));
         let edits = match written.statement(found.statement.index) {

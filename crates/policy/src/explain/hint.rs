@@ -1,11 +1,11 @@
 //! What is probably wrong with a name that nearly matches: the case of its letters, a letter, or what stands behind it.
 
 use crate::{
-    Operator, Request, catalogue,
+    Budget, Operator, Request, catalogue,
     rules::Rules,
     template::Template,
     typo::is_typo,
-    wildcard::{literal_head, wildcard_matches},
+    wildcard::{literal_head, matches_within},
 };
 
 /// Why a listed name is probably not the one that was meant.
@@ -75,9 +75,14 @@ impl Hint {
     }
 
     /// The plainest hint among listed names that do not match.
-    pub(crate) fn among(listed: &[String], actual: &str) -> Option<Self> {
-        let kinds = [Self::case, Self::inside, Self::itself, Self::spelling];
-        kinds.iter().find_map(|kind| listed.iter().find_map(|wanted| kind(wanted, actual)))
+    pub(crate) fn among(listed: &[String], actual: &str, budget: Budget<'_>) -> Option<Self> {
+        budget.spend(actual.len()).then_some(())?;
+        let lower = actual.to_ascii_lowercase();
+        let first = |hint: &dyn Fn(&str) -> Option<Self>| listed.iter().find_map(|w| hint(w));
+        first(&|wanted| Self::case(wanted, actual, &lower, budget))
+            .or_else(|| first(&|wanted| Self::inside(wanted, actual, budget)))
+            .or_else(|| first(&|wanted| Self::itself(wanted, actual)))
+            .or_else(|| first(&|wanted| Self::spelling(wanted, actual, budget)))
     }
 
     /// Whether a listed action is none that AWS knows, and a slip away from the one that is asked for.
@@ -94,19 +99,19 @@ impl Hint {
             .map(|wanted| Self::Spelling { wanted: wanted.clone(), corrected: actual.to_owned() })
     }
 
-    fn case(wanted: &str, actual: &str) -> Option<Self> {
-        if !wildcard_matches(&wanted.to_ascii_lowercase(), &actual.to_ascii_lowercase()) {
+    fn case(wanted: &str, actual: &str, lower: &str, budget: Budget<'_>) -> Option<Self> {
+        if !matches_within(&wanted.to_ascii_lowercase(), lower, budget) {
             return None;
         }
         let head = literal_head(wanted).len();
         let corrected = actual.get(..head).zip(wanted.get(head..)).map(|(a, b)| format!("{a}{b}"));
-        let corrected = corrected.filter(|corrected| wildcard_matches(corrected, actual));
+        let corrected = corrected.filter(|corrected| matches_within(corrected, actual, budget));
         Some(Self::Case { wanted: wanted.to_owned(), corrected })
     }
 
-    fn inside(wanted: &str, actual: &str) -> Option<Self> {
+    fn inside(wanted: &str, actual: &str, budget: Budget<'_>) -> Option<Self> {
         let corrected = format!("{}/*", wanted.trim_end_matches('/'));
-        wildcard_matches(&corrected, actual)
+        matches_within(&corrected, actual, budget)
             .then(|| Self::Inside { wanted: wanted.to_owned(), corrected })
     }
 
@@ -129,14 +134,19 @@ impl Hint {
     }
 
     /// Whether a listed text would match if its wildcards were some.
-    pub(crate) fn of_operator(operator: Operator, listed: &[String], actual: &str) -> Option<Self> {
+    pub(crate) fn of_operator(
+        operator: Operator,
+        listed: &[String],
+        actual: &str,
+        budget: Budget<'_>,
+    ) -> Option<Self> {
         let like = operator.with_wildcards()?;
-        let wanted = listed.iter().find(|wanted| wildcard_matches(wanted, actual))?.clone();
+        let wanted = listed.iter().find(|wanted| matches_within(wanted, actual, budget))?.clone();
         Some(Self::Wildcard { wanted, operator: like })
     }
 
     /// Compares the text before the first wildcard, up to its last separator, with as many parts of the actual name.
-    fn spelling(wanted: &str, actual: &str) -> Option<Self> {
+    fn spelling(wanted: &str, actual: &str, budget: Budget<'_>) -> Option<Self> {
         if wanted.len() > LENGTH_MAX || actual.len() > LENGTH_MAX {
             return None;
         }
@@ -145,7 +155,9 @@ impl Hint {
         let cut = if whole { head.len() } else { head.rfind(SEPARATORS)? + 1 };
         let (before, behind) = wanted.split_at_checked(cut)?;
         let parts = before.matches(SEPARATORS).count();
-        let near = |start: &str| is_misspelt(before, start);
+        let near = |start: &str| {
+            budget.spend(4 * before.len() * start.len()) && is_misspelt(before, start)
+        };
         let found = if whole {
             [actual].into_iter().find(|start| near(start))
         } else {
@@ -154,7 +166,7 @@ impl Hint {
             counts.into_iter().filter_map(|n| first_parts(actual, n)).find(|start| near(start))
         };
         let corrected = format!("{}{behind}", found?);
-        wildcard_matches(&corrected, actual)
+        matches_within(&corrected, actual, budget)
             .then(|| Self::Spelling { wanted: wanted.to_owned(), corrected })
     }
 }
@@ -212,7 +224,7 @@ mod tests {
     use super::*;
 
     fn check(wanted: &str, actual: &str, corrected: Option<&str>) {
-        let hint = Hint::among(&[wanted.to_owned()], actual);
+        let hint = Hint::among(&[wanted.to_owned()], actual, Budget::UNLIMITED);
         let found = hint.as_ref().and_then(Hint::correction).map(|(_, corrected)| corrected);
         assert_eq!(found, corrected, "{wanted} {actual}");
     }
@@ -241,7 +253,7 @@ mod tests {
         check("*.png", cat, None);
         check("arn:aws:s3:::?hotos/2026/*.JPG", cat, None);
         assert!(matches!(
-            Hint::among(&["arn:aws:s3:::?hotos/2026/*.JPG".to_owned()], cat),
+            Hint::among(&["arn:aws:s3:::?hotos/2026/*.JPG".to_owned()], cat, Budget::UNLIMITED),
             Some(Hint::Case { corrected: None, .. })
         ));
     }

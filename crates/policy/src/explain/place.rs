@@ -29,6 +29,11 @@ impl<'a> Written<'a> {
         Self { text, document: policy.document(), json: json::read(text).ok() }
     }
 
+    /// Returns the steps that parsing or compiling `policy` takes.
+    pub(crate) fn cost(policy: &CompiledPolicy) -> usize {
+        64 * policy.text().len()
+    }
+
     /// The policy's version of the language.
     pub(crate) fn version(&self) -> Version {
         self.document.as_ref().map(PolicyDocument::version).unwrap_or_default()

@@ -53,11 +53,13 @@ impl Explanation {
 
     fn verdict(&self, text: &mut Text) {
         let by: Vec<String> = self.decision.statements.iter().map(ToString::to_string).collect();
+        let is_root = self.checks.iter().any(|c| c.outcome == Outcome::Spared(Spared::Root));
         match &self.sentence {
             Some(sentence) => text.line(Tone::Bad, sentence),
-            None if by.is_empty() => {
+            None if by.is_empty() && is_root => {
                 text.line(Tone::Good, "allowed: the root user needs no policy");
             }
+            None if by.is_empty() => text.line(Tone::Good, "allowed"),
             None => text.line(Tone::Good, format!("allowed by {}", by.join(" and "))),
         }
     }
@@ -332,6 +334,7 @@ impl Spared {
             Self::Homeless => "such a caller has none",
             Self::Named => "not needed: the resource's policy names the caller itself",
             Self::SameAccount => "says nothing, which is enough within one account",
+            Self::Undisclosed => "must allow too, but is missing or belongs to another account",
         }
     }
 }

@@ -159,7 +159,7 @@ impl Rig {
             resolved,
             context,
             organization: None,
-            witness: None,
+            checks: None,
         }
     }
 
@@ -415,7 +415,8 @@ fn a_decision_about_the_contained_denies_and_says_by_what() {
         let (action, resource) = ("s3:GetObject", "arn:aws:s3:::bucket/key");
         let question =
             Question { principal, shown: None, action, resource, context: Context::default() };
-        decide(view, &root, Insight::Reasons, &question, NOW).unwrap()
+        decide(view, &root, Insight::Reasons, &question, NOW, tidegate_policy::Budget::UNLIMITED)
+            .unwrap()
     };
     assert_eq!(ask(&rig.view, ADA).decision.effect, Effect::Allow);
     rig.contain(arn(ADA));

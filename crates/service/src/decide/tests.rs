@@ -7,7 +7,14 @@ fn ask(rig: &Rig, user: &str, principal: &str, resource: &str) -> Result<Answere
     let caller = rig.caller(ACCOUNT, user);
     let (action, context) = ("s3:GetObject", Context::default());
     let question = Question { principal, shown: None, action, resource, context };
-    decide(&rig.view, &caller, insight(&caller)?, &question, NOW)
+    decide(
+        &rig.view,
+        &caller,
+        insight(&caller, Budget::UNLIMITED)?,
+        &question,
+        NOW,
+        Budget::UNLIMITED,
+    )
 }
 
 const OBJECT: &str = "arn:aws:s3:::bucket/key";

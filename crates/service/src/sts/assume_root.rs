@@ -164,7 +164,8 @@ pub fn assume_root(
     check_standing(view, &caller.state, &caller.reference, &caller.resolved, now)?;
     // Before anybody learns which accounts there are.
     check_allowed(caller, request, &arn)?;
-    let member = check_root_target(view, caller, &caller.resolved.principal, request.target, &arn, &task)?;
+    let member =
+        check_root_target(view, caller, &caller.resolved.principal, request.target, &arn, &task)?;
     let own = Subject::caller(&caller.reference, &caller.resolved);
     let root = Subject {
         account: request.target.as_u64(),

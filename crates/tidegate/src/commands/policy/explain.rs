@@ -110,6 +110,7 @@ fn check(check: &Check) -> Value {
         Spared::Homeless => "caller_without_account",
         Spared::Named => "named_by_resource",
         Spared::SameAccount => "same_account",
+        Spared::Undisclosed => "undisclosed",
     });
     json!({
         "type": check.policy_type.aws_name(),

@@ -1,0 +1,240 @@
+//! Evaluates a request the way the operation that it describes would.
+//!
+//! For resources that Tidegate owns, the request is built by the code that enforces: [`Need`] for
+//! IAM's and Tidegate's own actions, and `sts::trust` for assuming a role. Condition keys that
+//! follow from the node's records replace those that the caller supplied. For any other resource,
+//! the caller's context is all that is known.
+
+use std::borrow::Cow;
+
+use tidegate_model::{CallerRef, Need, Resolved, Subject};
+use tidegate_policy::{
+    AccountId, Action, Budget, Context, Decision, Effect, Explanation, PolicySet, PolicyType,
+    Principal, Request, SessionContext, UnixMillis, authorize,
+    explain::{Check, Suggestion},
+};
+
+use crate::{
+    Caller, Reason, ServiceError, View, check_session,
+    contain::is_operator,
+    sts::{check_root_target, trust::TRUST_ACTIONS},
+};
+
+/// The IAM actions that other principals can perform on the root user's ARN. All others manage its
+/// credentials, which no policy can allow.
+const ACTIONS_ON_ROOT: [&str; 7] = [
+    "iam:GenerateServiceLastAccessedDetails",
+    "iam:GetAccessKeyLastUsed",
+    "iam:GetContextKeysForPrincipalPolicy",
+    "iam:GetMFADevice",
+    "iam:GetServiceLastAccessedDetails",
+    "iam:ListPoliciesGrantingServiceAccess",
+    "iam:SimulatePrincipalPolicy",
+];
+
+/// One request about a principal that has been resolved.
+pub(super) struct Evaluation<'a> {
+    pub(super) view: &'a View,
+    pub(super) caller: &'a Caller,
+    /// The principal that the request is about. It belongs to the caller's account.
+    pub(super) subject: &'a Resolved,
+    /// The subject's credentials; `None` if it was named by its ARN.
+    pub(super) credentials: Option<&'a CallerRef>,
+    pub(super) action: Action,
+    pub(super) resource: &'a str,
+    pub(super) context: &'a Context,
+    pub(super) now: UnixMillis,
+    pub(super) budget: Budget<'a>,
+    pub(super) is_explained: bool,
+}
+
+/// A decision, with its reasons if an explanation was requested.
+pub(super) struct Verdict {
+    pub(super) decision: Decision,
+    /// The error message of a deny.
+    pub(super) sentence: Option<String>,
+    pub(super) checks: Vec<Check>,
+    missing_keys: Vec<String>,
+    pub(super) suggestion: Option<Suggestion>,
+}
+
+impl Verdict {
+    pub(super) fn new(decision: Decision, request: &Request<'_>) -> Self {
+        let sentence = decision.denied_sentence(request);
+        Self { decision, sentence, checks: Vec::new(), missing_keys: Vec::new(), suggestion: None }
+    }
+
+    /// Applies a rule that the operation enforces regardless of policies.
+    pub(super) fn require(mut self, rule: Result<(), ServiceError>) -> Self {
+        if let Err(error) = rule {
+            self.decision = implicit_deny(None);
+            self.sentence = Some(error.message);
+            self.suggestion = None;
+        }
+        self
+    }
+
+    pub(super) fn into_explanation(self) -> Explanation {
+        let Self { decision, sentence, checks, missing_keys, suggestion } = self;
+        Explanation { decision, sentence, checks, missing_keys, suggestion }
+    }
+}
+
+pub(super) fn implicit_deny(policy_type: Option<PolicyType>) -> Decision {
+    let statements = core::iter::empty().collect();
+    Decision { effect: Effect::ImplicitDeny, policy_type, statements }
+}
+
+/// Returns the canonical name of `action` if a trust policy decides it on `resource`.
+fn trust_action(action: &str, resource: &str) -> Option<&'static str> {
+    let action = TRUST_ACTIONS.into_iter().find(|listed| listed.eq_ignore_ascii_case(action));
+    action.filter(|_| resource != "*")
+}
+
+/// Returns the account, other than the caller's, whose state a decision about `action` on
+/// `resource` reads. The decision's consistency token must cover that account too.
+pub fn other_account(
+    view: &View,
+    caller: &Caller,
+    action: &str,
+    resource: &str,
+) -> Option<AccountId> {
+    let is_operator_action = || {
+        action.split_once(':').is_some_and(|(service, _)| service.eq_ignore_ascii_case("tidegate"))
+            && is_operator(view, caller)
+    };
+    if trust_action(action, resource).is_none() && !is_operator_action() {
+        return None;
+    }
+    AccountId::in_arn(resource).filter(|owner| *owner != caller.account)
+}
+
+impl Evaluation<'_> {
+    /// # Errors
+    /// `LimitExceeded` if the budget runs out; `ValidationError` for invalid session attributes.
+    pub(super) fn run(&self) -> Result<Verdict, ServiceError> {
+        if let Some(action) = trust_action(self.action.as_str(), self.resource) {
+            self.on_role(action)
+        } else if matches!(self.action.service(), "iam" | "tidegate") || self.is_own_iam_resource()
+        {
+            self.on_owned_resource()
+        } else if self.action.lower() == "sts:assumeroot" {
+            self.on_root_user()
+        } else {
+            self.on_external_resource()
+        }
+    }
+
+    fn is_own_iam_resource(&self) -> bool {
+        let service = self.resource.get(4..).and_then(|rest| rest.split(':').nth(1));
+        service == Some("iam")
+            && AccountId::in_arn(self.resource) == Some(self.caller.account)
+            && self.action.lower() != "sts:assumeroot"
+    }
+
+    /// Evaluates `policies`, or else the subject's own.
+    pub(super) fn evaluate(
+        &self,
+        policies: Option<&PolicySet>,
+        request: &Request<'_>,
+    ) -> Result<Verdict, ServiceError> {
+        let request = &Request { budget: self.budget, ..*request };
+        let verdict = match policies {
+            _ if self.is_explained => {
+                let Explanation { decision, sentence, checks, missing_keys, suggestion } =
+                    tidegate_policy::explain(policies.unwrap_or(&self.subject.policies), request);
+                Verdict { decision, sentence, checks, missing_keys, suggestion }
+            }
+            Some(policies) => Verdict::new(authorize(policies, request), request),
+            None => Verdict::new(self.subject.authorize(request), request),
+        };
+        self.budget.check()?;
+        Ok(verdict)
+    }
+
+    /// Returns the subject's principal. If its credentials are unknown, `context` describes its
+    /// session, for example with `aws:MultiFactorAuthPresent`.
+    pub(super) fn principal(&self, context: &Context) -> Cow<'_, Principal> {
+        let session = self.credentials.is_none().then(|| SessionContext::from_context(context));
+        match session.flatten() {
+            Some(session) => Cow::Owned(self.subject.principal.clone().with_session(session)),
+            None => Cow::Borrowed(&self.subject.principal),
+        }
+    }
+
+    /// Fails if the subject's kind of credentials cannot call the operation at all.
+    pub(super) fn check_credentials(
+        &self,
+        service: &str,
+        operation: &str,
+    ) -> Result<(), ServiceError> {
+        self.credentials.map_or(Ok(()), |caller| check_session(caller, service, operation))
+    }
+
+    /// Looks up the resource. Only the operator's actions reach into another account, so nobody
+    /// else can probe that account's tags.
+    fn owned_resource(&self) -> Subject {
+        let (action, own) = (self.action.as_str(), &self.caller.state);
+        if let Some(other) = other_account(self.view, self.caller, action, self.resource)
+            && let Ok(state) = self.view.account(other)
+        {
+            return Subject::named(state, self.resource);
+        }
+        let manages_root = self.action.service() == "iam"
+            && self.resource.ends_with(":root")
+            && self.resource == own.root_arn()
+            && !ACTIONS_ON_ROOT.iter().any(|listed| listed.eq_ignore_ascii_case(action));
+        if manages_root { Subject::root(own) } else { Subject::by_arn(own, self.resource) }
+    }
+
+    fn on_owned_resource(&self) -> Result<Verdict, ServiceError> {
+        let need = Need::new(self.action.as_str(), self.owned_resource());
+        let mut context = self.context.clone();
+        context.retain(|key| !need.derives(key));
+        let (principal, organization) = (self.principal(&context), &self.caller.organization);
+        let evaluate = |request: &Request<'_>| self.evaluate(None, request);
+        let verdict = need
+            .with_request(&principal, &context, organization.as_deref(), evaluate)
+            .map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))??;
+        let verdict = verdict.require(need.check_root(self.subject).map_err(Into::into));
+        // Other services check `iam:PassRole`, without a request to IAM.
+        if self.action.service() != "iam" || self.action.lower() == "iam:passrole" {
+            return Ok(verdict);
+        }
+        Ok(verdict.require(self.check_credentials("iam", self.action.name())))
+    }
+
+    fn on_root_user(&self) -> Result<Verdict, ServiceError> {
+        let verdict = self.on_external_resource()?;
+        let target = AccountId::in_arn(self.resource).filter(|_| verdict.decision.is_allowed());
+        let Some(target) = target else { return Ok(verdict) };
+        let policy = first_value(self.context, "sts:TaskPolicyArn");
+        let task = policy.rsplit('/').next().unwrap_or_default();
+        let principal = &self.subject.principal;
+        let member =
+            check_root_target(self.view, self.caller, principal, target, self.resource, task);
+        Ok(verdict.require(member.map(drop)).require(self.check_credentials("sts", "AssumeRoot")))
+    }
+
+    fn on_external_resource(&self) -> Result<Verdict, ServiceError> {
+        // The caller may name the owner of a resource whose ARN has no account, such as a bucket.
+        let claimed = || self.context.get("aws:ResourceAccount")?.as_slice().first()?.parse().ok();
+        let owner = AccountId::in_arn(self.resource).or_else(claimed);
+        let other = owner.filter(|owner| *owner != self.caller.account);
+        let is_member = other.is_some_and(|other| self.view.directory.account(other).is_some());
+        let organization = self.caller.organization.as_deref();
+        let mut context = Cow::Borrowed(self.context);
+        if let Some(organization) = organization.filter(|_| is_member) {
+            context.to_mut().insert("aws:ResourceOrgID", organization.id());
+            context.to_mut().insert("aws:ResourceOrgPaths", organization.paths().to_vec());
+        }
+        let principal = self.principal(self.context);
+        let request = Request::new(&principal, &self.action, self.resource, &context);
+        self.evaluate(None, &Request { owner, organization, ..request })
+    }
+}
+
+/// Returns the first value of `key`; empty if there is none.
+pub(super) fn first_value<'c>(context: &'c Context, key: &str) -> &'c str {
+    context.get(key).and_then(|value| value.as_slice().first()).map_or("", String::as_str)
+}

@@ -1,0 +1,193 @@
+//! Decisions about assuming a role, by the same steps as `AssumeRole`.
+//!
+//! For a role of another account, a decision reveals what calling `AssumeRole` would, and no more:
+//! whether it succeeds, and what the principal's own policies say. A missing role looks the same as
+//! one that does not trust the principal.
+
+use tidegate_model::{CallerRef, needs::is_resource_tag, record::Tag};
+use tidegate_policy::{
+    AccountId, Action, Context, Effect, PolicyType, Principal, Request, WorkLimit, authorize,
+    explain::{Check, Outcome, Spared},
+};
+
+use super::evaluate::{Evaluation, Verdict, first_value, implicit_deny};
+use crate::{
+    Reason, ServiceError,
+    authenticate::ENFORCEMENT_STEPS,
+    sts::{
+        attributes, check_not_root, describe,
+        trust::{ASSUME_ROLE, TargetRole, TrustCheck, is_granted, required_actions},
+    },
+};
+
+const REQUEST_TAG: &str = "aws:requesttag/";
+
+/// The condition keys, besides request tags, that a caller of `AssumeRole` controls.
+const PARAMETERS: [&str; 7] = [
+    "aws:multifactorauthage",
+    "aws:multifactorauthpresent",
+    "aws:tagkeys",
+    "sts:externalid",
+    "sts:rolesessionname",
+    "sts:sourceidentity",
+    "sts:transitivetagkeys",
+];
+
+fn parse(action: &str) -> Result<Action, ServiceError> {
+    Action::parse(action).map_err(|error| ServiceError::new(Reason::Internal, error.to_string()))
+}
+
+impl Evaluation<'_> {
+    /// Decides `action`, one of the actions that `AssumeRole` checks. It is allowed only if the
+    /// whole `AssumeRole` request would be.
+    pub(super) fn on_role(&self, action: &'static str) -> Result<Verdict, ServiceError> {
+        let is_own = AccountId::in_arn(self.resource) == Some(self.caller.account);
+        let mut context = self.role_context(is_own);
+        let principal = self.principal(&context);
+        let (mut actions, may_set_attributes) = match self.describe_session(&mut context) {
+            Ok(actions) => (actions, Ok(())),
+            Err(error) if error.reason == Reason::AccessDenied => (vec![ASSUME_ROLE], Err(error)),
+            Err(error) => return Err(error),
+        };
+        if !actions.contains(&action) {
+            actions.push(action);
+        }
+        let target = TargetRole::find(self.view, self.caller.account, &principal, self.resource)?;
+        let trust = target.as_ref().map(|target| {
+            let organization = self.caller.organization.clone();
+            target.check(&principal, &self.subject.policies, context.clone(), organization)
+        });
+        let mut verdict = match &trust {
+            Some(trust) if is_own => self.disclosed(trust, &actions, action)?,
+            trust => {
+                let denied = first_denied_in_private(trust.as_ref(), &actions)?;
+                self.undisclosed(&principal, &context, denied.unwrap_or(action), denied.is_none())?
+            }
+        };
+        if let Some(target) = target.filter(|_| verdict.decision.is_allowed()) {
+            verdict = verdict.require(target.check_not_quarantined(self.view, self.now));
+        }
+        // The last failure is reported, so these are in the reverse of the enforcement order.
+        Ok(verdict
+            .require(may_set_attributes)
+            .require(check_not_root(&principal))
+            .require(self.check_credentials("sts", "AssumeRole")))
+    }
+
+    /// Returns the condition keys of the request, without the role's tags.
+    fn role_context(&self, is_own: bool) -> Context {
+        if is_own {
+            let mut context = self.context.clone();
+            context.retain(|key| !is_resource_tag(key));
+            return context;
+        }
+        // Made-up addresses or times would let the caller probe another account's trust policy, so
+        // those keys come from the caller's actual request.
+        let mut context = self.caller.context.clone();
+        for (key, value) in self.context.iter() {
+            if PARAMETERS.contains(&key) || key.starts_with(REQUEST_TAG) {
+                context.insert(key, value.clone());
+            }
+        }
+        context
+    }
+
+    /// Derives the new session's tags and source identity from `context` and from the subject's own
+    /// session. Adds their condition keys, and returns the actions that they require.
+    fn describe_session(&self, context: &mut Context) -> Result<Vec<&'static str>, ServiceError> {
+        let tags: Vec<Tag> = context
+            .iter()
+            .filter_map(|(key, value)| {
+                let key = key.strip_prefix(REQUEST_TAG)?.to_owned();
+                Some(Tag { key, value: value.as_slice().first().cloned().unwrap_or_default() })
+            })
+            .collect();
+        let unknown = CallerRef::default();
+        let identity = first_value(context, "sts:SourceIdentity");
+        let session = attributes(self.credentials.unwrap_or(&unknown), &tags, &[], identity)?;
+        describe(context, &tags, &[], &session.source_identity);
+        Ok(required_actions(&session))
+    }
+
+    /// Returns the verdict on the first of `actions` that is denied, or else on `requested`.
+    fn disclosed(
+        &self,
+        trust: &TrustCheck<'_>,
+        actions: &[&str],
+        requested: &str,
+    ) -> Result<Verdict, ServiceError> {
+        let mut reported = parse(requested)?;
+        for action in actions {
+            let action = parse(action)?;
+            if !is_granted(&authorize(&trust.policies, &trust.request(&action, self.budget))) {
+                reported = action;
+                break;
+            }
+        }
+        self.evaluate(Some(&trust.policies), &trust.request(&reported, self.budget))
+    }
+
+    /// Builds a verdict from `is_granted` and the subject's own policies alone, evaluated without
+    /// the role's tags.
+    fn undisclosed(
+        &self,
+        principal: &Principal,
+        context: &Context,
+        action: &str,
+        is_granted: bool,
+    ) -> Result<Verdict, ServiceError> {
+        let action = parse(action)?;
+        let request = Request {
+            organization: self.caller.organization.as_deref(),
+            ..Request::new(principal, &action, self.resource, context)
+        };
+        let mut verdict = self.evaluate(None, &request)?;
+        // A suggestion claims to have been tried, which would reveal the trust policy.
+        verdict.suggestion = None;
+        let outcome = match (is_granted, verdict.decision.is_allowed()) {
+            (true, true) => Outcome::Allows,
+            (true, false) => {
+                // The subject's policies allow only because of the role's tags.
+                let mut decision = implicit_deny(None);
+                decision.effect = Effect::Allow;
+                verdict = Verdict::new(decision, &request);
+                Outcome::Allows
+            }
+            (false, true) => {
+                verdict.decision = implicit_deny(Some(PolicyType::Trust));
+                verdict.sentence = verdict.decision.denied_sentence(&request);
+                Outcome::Spared(Spared::Undisclosed)
+            }
+            (false, false) => Outcome::Spared(Spared::Undisclosed),
+        };
+        if self.is_explained {
+            let check = Check { policy_type: PolicyType::Trust, outcome, parts: Vec::new() };
+            let mut checks = verdict.checks.iter_mut();
+            match checks.find(|check| check.policy_type == PolicyType::Resource) {
+                Some(absent) => *absent = check,
+                None => verdict.checks.push(check),
+            }
+        }
+        Ok(verdict)
+    }
+}
+
+/// Returns the first of `actions` that is denied; the first of all if there is no role.
+///
+/// As in `AssumeRole`, each action has its own work limit, and exceeding it denies. Charging the
+/// request's budget instead would reveal whether the role exists.
+fn first_denied_in_private(
+    trust: Option<&TrustCheck<'_>>,
+    actions: &[&'static str],
+) -> Result<Option<&'static str>, ServiceError> {
+    for &name in actions {
+        let (action, limit) = (parse(name)?, WorkLimit::new(ENFORCEMENT_STEPS));
+        let grants = |trust: &TrustCheck<'_>| {
+            is_granted(&authorize(&trust.policies, &trust.request(&action, limit.budget())))
+        };
+        if !trust.is_some_and(grants) {
+            return Ok(Some(name));
+        }
+    }
+    Ok(None)
+}
