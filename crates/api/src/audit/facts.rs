@@ -61,13 +61,13 @@ pub(super) fn quiet_days(cluster: &Cluster, caller: &Caller) -> Option<u64> {
 }
 
 /// Names a statement by its policy, its index and its `Sid`.
-pub(crate) fn statement(policy: &dyn Display, index: usize, sid: &str) -> String {
+fn statement(policy: &dyn Display, index: usize, sid: &str) -> String {
     let (number, sid) = (index + 1, sid.trim_end());
     let space = if sid.is_empty() { "" } else { " " };
     format!("{policy}, statement {number}{space}{sid:.128}")
 }
 
-pub(super) fn add_check(event: &mut Event, check: &PermissionCheck) {
+pub(crate) fn add_check(event: &mut Event, check: &PermissionCheck) {
     let PermissionCheck { action, resource, decision } = check;
     let effect = match decision.effect {
         Effect::Allow => "Allow",

@@ -102,7 +102,7 @@ operations! {
         Tidegate AuthorizeStream => bidirectional decision::authorize_stream,
             Decision, UnsignedPayload, StreamingInput;
         Tidegate Explain => unary decision::explain,
-            Read, UnsignedPayload, NoPermission, Expensive(Simulations);
+            Read, UnsignedPayload, CustomAuthorization, Expensive(Simulations);
     }
     iam.AccountService {
         Tidegate CreateAccount => unary accounts::create, Write;

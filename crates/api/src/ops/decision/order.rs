@@ -1,58 +1,58 @@
-//! Answers in the order of their questions, where that was asked for.
+//! Holds back the responses of a stream that must be sent in the order of their requests.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The questions of a stream that have not been answered yet, by their place in it.
+/// The requests whose responses have not been sent, by sequence number.
 ///
-/// Invariant: the answer to the first of them is not held back.
+/// Invariant: the response to the first of them is not held back.
 #[derive(Debug)]
 pub(super) struct Order<T> {
     next: u64,
-    unanswered: BTreeSet<u64>,
+    pending: BTreeSet<u64>,
     held_back: BTreeMap<u64, T>,
 }
 
 impl<T> Default for Order<T> {
     fn default() -> Self {
-        Self { next: 0, unanswered: BTreeSet::new(), held_back: BTreeMap::new() }
+        Self { next: 0, pending: BTreeSet::new(), held_back: BTreeMap::new() }
     }
 }
 
 impl<T> Order<T> {
-    /// How many questions have not been answered yet.
-    pub(super) fn unanswered(&self) -> usize {
-        self.unanswered.len()
+    /// Returns the number of responses that have not been sent.
+    pub(super) fn pending(&self) -> usize {
+        self.pending.len()
     }
 
-    /// The place of a question that has to wait.
-    pub(super) fn asked(&mut self) -> u64 {
+    /// Returns the sequence number for a request that has to wait.
+    pub(super) fn begin(&mut self) -> u64 {
         self.next += 1;
-        self.unanswered.insert(self.next);
+        self.pending.insert(self.next);
         self.next
     }
 
-    /// The answer to a question that did not have to wait: gives it back if it may be sent now.
-    pub(super) fn at_once(&mut self, answer: T, in_order: bool) -> Option<T> {
-        if !in_order || self.unanswered.is_empty() {
-            return Some(answer);
+    /// Takes the response to a request that did not wait, and returns it if it can be sent now.
+    pub(super) fn complete_now(&mut self, response: T, in_order: bool) -> Option<T> {
+        if !in_order || self.pending.is_empty() {
+            return Some(response);
         }
-        let place = self.asked();
-        self.held_back.insert(place, answer);
+        let sequence = self.begin();
+        self.held_back.insert(sequence, response);
         None
     }
 
-    /// The answer to a question that had to wait: gives what may be sent now.
-    pub(super) fn answered(&mut self, place: u64, answer: T, in_order: bool) -> Vec<T> {
-        if in_order && self.unanswered.first() != Some(&place) {
-            self.held_back.insert(place, answer);
+    /// Takes the response to a request that waited, and returns all that can be sent now.
+    pub(super) fn complete(&mut self, sequence: u64, response: T, in_order: bool) -> Vec<T> {
+        if in_order && self.pending.first() != Some(&sequence) {
+            self.held_back.insert(sequence, response);
             return Vec::new();
         }
-        self.unanswered.remove(&place);
-        let mut sent = vec![answer];
-        while let Some(first) = self.unanswered.first().copied()
+        self.pending.remove(&sequence);
+        let mut sent = vec![response];
+        while let Some(first) = self.pending.first().copied()
             && let Some(next) = self.held_back.remove(&first)
         {
-            self.unanswered.remove(&first);
+            self.pending.remove(&first);
             sent.push(next);
         }
         sent
@@ -64,17 +64,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_answer_in_order_waits_for_all_before_it_and_others_for_none() {
+    fn only_an_ordered_response_waits_for_earlier_ones() {
         let mut order = Order::default();
-        assert_eq!(order.at_once("free", true), Some("free"), "nothing is before it");
-        let [slow, slower] = [order.asked(), order.asked()];
-        assert_eq!(order.at_once("passes", false), Some("passes"));
-        assert_eq!(order.at_once("third", true), None);
-        let last = order.asked();
-        assert!(order.answered(last, "fourth", true).is_empty());
-        assert_eq!(order.unanswered(), 4);
-        assert_eq!(order.answered(slower, "second", false), ["second"]);
-        assert_eq!(order.answered(slow, "first", true), ["first", "third", "fourth"]);
-        assert_eq!(order.unanswered(), 0);
+        assert_eq!(order.complete_now("free", true), Some("free"), "nothing is before it");
+        let [slow, slower] = [order.begin(), order.begin()];
+        assert_eq!(order.complete_now("passes", false), Some("passes"));
+        assert_eq!(order.complete_now("third", true), None);
+        let last = order.begin();
+        assert!(order.complete(last, "fourth", true).is_empty());
+        assert_eq!(order.pending(), 4);
+        assert_eq!(order.complete(slower, "second", false), ["second"]);
+        assert_eq!(order.complete(slow, "first", true), ["first", "third", "fourth"]);
+        assert_eq!(order.pending(), 0);
     }
 }

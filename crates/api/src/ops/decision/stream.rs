@@ -1,162 +1,171 @@
-//! A stream of questions. Each is answered once the node's view is fresh enough for it; a question
-//! that waits holds up no other, and one that can't be answered ends nothing.
+//! `AuthorizeStream`. A request is decided once the node's view is fresh enough for it. One that
+//! waits for its view delays no other, and one that fails does not end the stream.
 
-use std::{collections::VecDeque, pin::Pin, sync::Arc, time::Duration};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 
-use futures::{Stream, StreamExt, stream::FuturesUnordered};
+use futures::{Stream, StreamExt as _, future::BoxFuture, stream::FuturesUnordered};
 use prost::Message as _;
 use tidegate_proto::decision::v1::{AuthorizeStreamRequest, AuthorizeStreamResponse};
 use tidegate_service::{Caller, QUESTIONS_MAX, ServiceError};
-use tonic::{Status, Streaming};
 
-use super::{answer_or_error, decide_one, missing, order::Order, refuse, renew, wire};
-use crate::context::{self, Consistency, ReadView};
-use tidegate_cluster::cluster::Cluster;
+use super::{missing_question, order::Order, to_answer_or_error, to_requests};
+use crate::{
+    consistency::Consistency,
+    decide::{AuthorizationRequest, DecisionView, Decisions},
+    error::ApiError,
+    ops::wire::{self, MessageStream},
+    state::Api,
+};
 
-/// How often the caller of a silent stream is looked at again.
-const RECHECK_EVERY: Duration = Duration::from_secs(1);
+/// How often the caller of an idle stream is revalidated.
+const REVALIDATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A question whose view has become fresh enough, or did not in time.
-struct Waited {
-    place: u64,
-    asked: AuthorizeStreamRequest,
-    seen: Result<ReadView, ServiceError>,
+/// One message of the stream.
+struct Message {
+    correlation_id: u64,
+    in_order: bool,
+    /// One request, or none if the client omitted it.
+    requests: Vec<AuthorizationRequest>,
 }
 
-/// Something that the stream has to see to.
+/// A message that has finished waiting for its view.
+struct Waited {
+    sequence: u64,
+    bytes: usize,
+    message: Message,
+    view: Result<DecisionView, ServiceError>,
+}
+
 enum Event {
     Waited(Waited),
-    Asked(AuthorizeStreamRequest),
-    Ended,
-    Silence,
+    Received(AuthorizeStreamRequest),
+    InputEnded,
+    Idle,
 }
 
-struct Conversation {
-    cluster: Arc<Cluster>,
+struct Session {
+    api: Arc<Api>,
     caller: Caller,
-    questions: Streaming<AuthorizeStreamRequest>,
-    /// The caller has asked all of its questions.
-    ended: bool,
-    waiting: FuturesUnordered<Pin<Box<dyn Future<Output = Waited> + Send>>>,
-    /// How large the waiting questions are together. No more are read while they fill one message.
+    input: MessageStream<AuthorizeStreamRequest>,
+    has_input_ended: bool,
+    waiting: FuturesUnordered<BoxFuture<'static, Waited>>,
+    /// The total size of the waiting messages. No more are read while it exceeds one message's
+    /// limit.
     waiting_bytes: usize,
     order: Order<AuthorizeStreamResponse>,
     ready: VecDeque<AuthorizeStreamResponse>,
 }
 
-/// The answers to a stream of questions.
-pub(super) fn answers(
-    cluster: Arc<Cluster>,
+/// Returns the responses to a stream of requests.
+pub(super) fn responses(
+    api: Arc<Api>,
     caller: Caller,
-    questions: Streaming<AuthorizeStreamRequest>,
-) -> impl Stream<Item = Result<AuthorizeStreamResponse, Status>> + Send {
-    let conversation = Conversation {
-        cluster,
+    input: MessageStream<AuthorizeStreamRequest>,
+) -> impl Stream<Item = Result<AuthorizeStreamResponse, ApiError>> + Send {
+    let session = Session {
+        api,
         caller,
-        questions,
-        ended: false,
+        input,
+        has_input_ended: false,
         waiting: FuturesUnordered::new(),
         waiting_bytes: 0,
         order: Order::default(),
         ready: VecDeque::new(),
     };
-    futures::stream::try_unfold(Box::new(conversation), async |mut conversation| {
-        let answer = conversation.next().await?;
-        Ok(answer.map(|answer| (answer, conversation)))
+    futures::stream::try_unfold(Box::new(session), |mut session| async move {
+        let response = session.next_response().await?;
+        Ok(response.map(|response| (response, session)))
     })
 }
 
-impl Conversation {
-    /// The next answer; `None` once all questions have theirs. The caller is looked at again for
-    /// every question, and while none comes: who is not known any more loses the stream.
-    async fn next(&mut self) -> Result<Option<AuthorizeStreamResponse>, Status> {
+impl Session {
+    /// Returns the next response; `None` after the last. The caller is revalidated for every
+    /// request and while the stream is idle, and loses the stream if that fails.
+    async fn next_response(&mut self) -> Result<Option<AuthorizeStreamResponse>, ApiError> {
         loop {
-            if let Some(answer) = self.ready.pop_front() {
-                return Ok(Some(answer));
+            if let Some(response) = self.ready.pop_front() {
+                return Ok(Some(response));
             }
-            if self.ended && self.waiting.is_empty() {
+            if self.has_input_ended && self.waiting.is_empty() {
                 return Ok(None);
             }
-            match self.event().await? {
-                Event::Asked(asked) => self.ask(asked).await?,
-                Event::Waited(Waited { place, asked, seen }) => {
-                    self.waiting_bytes -= asked.encoded_len();
-                    let answer = self.answer(&asked, seen)?;
-                    self.ready.extend(self.order.answered(place, answer, asked.in_order));
+            // Buffered messages are always ready, and would otherwise monopolize the thread.
+            tokio::task::coop::consume_budget().await;
+            match self.next_event().await? {
+                Event::Received(received) => self.receive(received).await?,
+                Event::Waited(Waited { sequence, bytes, message, view }) => {
+                    self.waiting_bytes -= bytes;
+                    let in_order = message.in_order;
+                    let response = self.respond(message, view).await?;
+                    self.ready.extend(self.order.complete(sequence, response, in_order));
                 }
-                Event::Ended => self.ended = true,
-                Event::Silence => {
-                    renew(&self.cluster.views.load(), &mut self.caller, &self.cluster)
-                        .map_err(refuse)?;
-                }
+                Event::InputEnded => self.has_input_ended = true,
+                Event::Idle => self.api.check_may_ask(&mut self.caller)?,
             }
         }
     }
 
-    async fn event(&mut self) -> Result<Event, Status> {
-        let room = self.order.unanswered() < QUESTIONS_MAX
-            && self.waiting_bytes < self.cluster.config.limits.message_bytes_max;
+    async fn next_event(&mut self) -> Result<Event, ApiError> {
+        let has_room = self.order.pending() < QUESTIONS_MAX
+            && self.waiting_bytes < self.api.cluster.config.limits.message_bytes_max;
         tokio::select! {
             biased;
             Some(waited) = self.waiting.next() => Ok(Event::Waited(waited)),
-            asked = self.questions.message(), if room && !self.ended => {
-                Ok(asked?.map_or(Event::Ended, Event::Asked))
+            received = self.input.next(), if has_room && !self.has_input_ended => {
+                Ok(received.transpose()?.map_or(Event::InputEnded, Event::Received))
             }
-            () = tokio::time::sleep(RECHECK_EVERY) => Ok(Event::Silence),
+            () = tokio::time::sleep(REVALIDATE_INTERVAL) => Ok(Event::Idle),
         }
     }
 
-    /// Answers a question at once if its view is there, and else lets it wait.
-    async fn ask(&mut self, asked: AuthorizeStreamRequest) -> Result<(), Status> {
-        let account = self.caller.account;
-        let seen = match wire::fresh_enough(&self.cluster, asked.consistency.as_ref()) {
-            Ok(fresh @ (Consistency::Eventual | Consistency::Bounded(_))) => {
-                context::view_of(&self.cluster, &fresh, account).await
+    /// Responds at once, unless the consistency option may require waiting.
+    async fn receive(&mut self, received: AuthorizeStreamRequest) -> Result<(), ServiceError> {
+        let bytes = received.encoded_len();
+        let AuthorizeStreamRequest { correlation_id, question, consistency, in_order } = received;
+        let message = Message { correlation_id, in_order, requests: to_requests(question) };
+        let timeout = self.api.cluster.wait_max();
+        let view = match wire::consistency(&self.api.cluster, consistency.as_ref()) {
+            Ok(consistency @ (Consistency::Eventual | Consistency::Bounded(_))) => {
+                self.api.decision_view(&self.caller, &message.requests, &consistency, timeout).await
             }
-            Ok(fresh) => {
-                self.waiting_bytes += asked.encoded_len();
-                let (place, cluster) = (self.order.asked(), Arc::clone(&self.cluster));
+            Ok(consistency) => {
+                self.waiting_bytes += bytes;
+                let sequence = self.order.begin();
+                let (api, caller) = (Arc::clone(&self.api), self.caller.clone());
                 self.waiting.push(Box::pin(async move {
-                    let seen = context::view_of(&cluster, &fresh, account).await;
-                    Waited { place, asked, seen }
+                    let view =
+                        api.decision_view(&caller, &message.requests, &consistency, timeout).await;
+                    Waited { sequence, bytes, message, view }
                 }));
                 return Ok(());
             }
             Err(error) => Err(error),
         };
-        let answer = self.answer(&asked, seen)?;
-        self.ready.extend(self.order.at_once(answer, asked.in_order));
+        let response = self.respond(message, view).await?;
+        self.ready.extend(self.order.complete_now(response, in_order));
         Ok(())
     }
 
     /// # Errors
-    /// The caller may ask nothing any more, or this node decides nothing: the stream ends.
-    fn answer(
+    /// The caller may no longer ask, or this node is not ready. This ends the stream.
+    async fn respond(
         &mut self,
-        asked: &AuthorizeStreamRequest,
-        seen: Result<ReadView, ServiceError>,
-    ) -> Result<AuthorizeStreamResponse, Status> {
-        let cluster = &self.cluster;
-        let (answer, evidence) = match seen {
-            Ok(seen) => {
-                let general = cluster.moment.of_questions(cluster);
-                let insight = renew(&seen, &mut self.caller, cluster).map_err(refuse)?;
-                let question = asked.question.as_ref().ok_or_else(missing);
-                let answer = question
-                    .and_then(|q| decide_one(cluster, &seen, &self.caller, insight, &general, q));
-                let groups = seen.groups_of(self.caller.account);
-                (answer, Some(wire::evidence(cluster, &seen, &groups)?))
+        message: Message,
+        view: Result<DecisionView, ServiceError>,
+    ) -> Result<AuthorizeStreamResponse, ServiceError> {
+        let (result, evidence) = match view {
+            Ok(view) => {
+                let Decisions { mut results, metadata } =
+                    self.api.decide_in(&mut self.caller, view, message.requests).await?;
+                let result = results.pop().unwrap_or_else(|| Err(missing_question()));
+                (result, Some(wire::to_evidence(&self.api.cluster, metadata)))
             }
             Err(error) => {
-                renew(&cluster.views.load(), &mut self.caller, cluster).map_err(refuse)?;
+                self.api.check_may_ask(&mut self.caller)?;
                 (Err(error), None)
             }
         };
-        if let (Some(question), Ok(answer), Some(evidence)) = (&asked.question, &answer, &evidence)
-        {
-            super::decided(cluster, &self.caller, question, answer, evidence);
-        }
-        let answer = Some(answer_or_error(answer, asked.consistency.as_ref()));
-        Ok(AuthorizeStreamResponse { correlation_id: asked.correlation_id, answer, evidence })
+        let answer = Some(to_answer_or_error(result));
+        Ok(AuthorizeStreamResponse { correlation_id: message.correlation_id, answer, evidence })
     }
 }

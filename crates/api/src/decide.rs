@@ -1,0 +1,298 @@
+//! The one path by which a client obtains an authorization decision, whatever its protocol.
+//!
+//! A tenant chooses both the policies and the request, so the cost of a decision is not known in
+//! advance. Evaluation starts on the serving thread under a small work limit, which ordinary
+//! requests never reach. What is left when it runs out is evaluated in [`Queue::Decisions`], where
+//! it is cancelled with its request.
+
+mod record;
+mod request;
+
+use std::{sync::Arc, time::Duration};
+
+use tidegate_policy::{Budget, Exhausted, Explanation, WorkLimit};
+use tidegate_replica::GroupId;
+use tidegate_service::{
+    Answered, Caller, Insight, QUESTIONS_MAX, Reason, ServiceError, View, explain_question,
+    insight, other_account,
+};
+
+pub use self::request::AuthorizationRequest;
+use crate::{
+    consistency::{Consistency, ConsistencyMetadata, ReadView},
+    context::Context,
+    operation::Queue,
+    state::Api,
+};
+
+/// The work that a request may do on a serving thread: about a millisecond.
+pub const INLINE_STEPS: u64 = 1_000_000;
+/// Inline work after which the serving thread runs other tasks before it continues.
+const YIELD_STEPS: u64 = INLINE_STEPS / 16;
+/// The work that a request or a whole batch may do in a queue: a few seconds.
+const QUEUED_STEPS: u64 = 2_000_000_000;
+/// Larger batches go to the queue at once.
+const INLINE_BATCH_SIZE: usize = 128;
+
+/// The view that a batch is decided on.
+#[derive(Debug)]
+pub struct DecisionView {
+    view: ReadView,
+    /// The Raft groups that the decisions depend on.
+    groups: Vec<GroupId>,
+    reads_other_accounts: bool,
+    is_strong: bool,
+}
+
+/// The results of a batch.
+#[derive(Debug)]
+pub struct Decisions {
+    /// One result for each request, in order. A deny is not an error.
+    pub results: Vec<Result<Answered, ServiceError>>,
+    /// The freshness of the view that all of them were decided on.
+    pub metadata: ConsistencyMetadata,
+}
+
+/// A decision with its reasons.
+#[derive(Debug)]
+pub struct Explained {
+    /// The decision, which a quarantine overrides.
+    pub answered: Answered,
+    /// What the policies say.
+    pub explanation: Explanation,
+    /// The view that it was decided on.
+    pub view: ReadView,
+    /// The caller as of that view.
+    pub caller: Caller,
+}
+
+/// Requests, and the results of those that have been evaluated so far.
+struct Batch {
+    view: ReadView,
+    requests: Vec<AuthorizationRequest>,
+    results: Vec<Result<Answered, ServiceError>>,
+}
+
+impl Api {
+    /// Decides `requests` on one view that satisfies `consistency`, waiting up to `timeout` for it.
+    /// Updates metrics and last-used data, and records the decisions that `audit.decisions`
+    /// selects.
+    ///
+    /// # Errors
+    /// Those of [`Self::decision_view`] and [`Self::decide_in`].
+    pub async fn decide(
+        self: &Arc<Self>,
+        caller: &mut Caller,
+        requests: Vec<AuthorizationRequest>,
+        consistency: &Consistency,
+        timeout: Duration,
+    ) -> Result<Decisions, ServiceError> {
+        let view = self.decision_view(caller, &requests, consistency, timeout).await?;
+        self.decide_in(caller, view, requests).await
+    }
+
+    /// The first half of [`Self::decide`], for a stream that waits for several views at once.
+    ///
+    /// # Errors
+    /// `TooLarge` if there are too many requests, and the errors of [`ReadView::of_groups`].
+    pub async fn decision_view(
+        &self,
+        caller: &Caller,
+        requests: &[AuthorizationRequest],
+        consistency: &Consistency,
+        timeout: Duration,
+    ) -> Result<DecisionView, ServiceError> {
+        if requests.len() > QUESTIONS_MAX {
+            let message = format!("{} questions are more than {QUESTIONS_MAX}", requests.len());
+            return Err(ServiceError::new(Reason::TooLarge, message));
+        }
+        let cluster = &self.cluster;
+        let deadline = cluster.platform.monotonic() + timeout;
+        let mut view = ReadView::of_account(cluster, consistency, caller.account, timeout).await?;
+        let across = groups_across_accounts(&view, caller, requests);
+        if let Some(groups) = &across {
+            let remaining = deadline.saturating_sub(cluster.platform.monotonic());
+            view = Box::pin(ReadView::of_groups(cluster, consistency, groups, remaining)).await?;
+        }
+        Ok(DecisionView {
+            reads_other_accounts: across.is_some(),
+            groups: across.unwrap_or_else(|| view.groups_of(caller.account)),
+            is_strong: matches!(consistency, Consistency::Strong),
+            view,
+        })
+    }
+
+    /// The second half of [`Self::decide`]. `view` must have been obtained for `requests`, and
+    /// `caller` is revalidated in it.
+    ///
+    /// # Errors
+    /// The node is not ready, the caller's credentials are no longer valid, or a policy denies it
+    /// `tidegate:Authorize`.
+    pub async fn decide_in(
+        self: &Arc<Self>,
+        caller: &mut Caller,
+        view: DecisionView,
+        requests: Vec<AuthorizationRequest>,
+    ) -> Result<Decisions, ServiceError> {
+        let DecisionView { view, groups, reads_other_accounts, is_strong } = view;
+        self.revalidate_asker(caller, &view)?;
+        let mut batch = Batch { view, results: Vec::with_capacity(requests.len()), requests };
+        let limit = WorkLimit::new(INLINE_STEPS);
+        // The work on another account's trust policy is not charged to the limit.
+        let is_inline = batch.requests.len() <= INLINE_BATCH_SIZE && !reads_other_accounts;
+        if is_inline {
+            self.evaluate(caller, &mut batch, limit.budget())?;
+        }
+        if !is_inline || limit.budget().is_exhausted() {
+            batch = Box::pin(self.evaluate_in_queue(caller.clone(), batch)).await?;
+        } else if limit.spent() > YIELD_STEPS {
+            tokio::task::yield_now().await;
+        }
+        let Batch { view, requests, mut results } = batch;
+        let metadata = view.metadata(&self.cluster, &groups)?;
+        for (request, result) in requests.iter().zip(&mut results) {
+            match result {
+                Ok(answered) => record::audit(self, caller, request, answered, &metadata),
+                // No view is more recent, so retrying cannot help.
+                Err(error) if is_strong => error.may_be_behind = false,
+                Err(_) => {}
+            }
+        }
+        Ok(Decisions { results, metadata })
+    }
+
+    /// Checks that the caller of an idle stream may still ask for decisions.
+    ///
+    /// # Errors
+    /// As for [`Self::decide_in`].
+    pub fn check_may_ask(&self, caller: &mut Caller) -> Result<(), ServiceError> {
+        self.revalidate_asker(caller, &self.cluster.views.load())?;
+        let limit = WorkLimit::new(INLINE_STEPS);
+        let result = insight(caller, limit.budget());
+        // A check that is too expensive here is repeated for the next request anyway.
+        if limit.budget().is_exhausted() { Ok(()) } else { result.map(drop) }
+    }
+
+    fn revalidate_asker(&self, caller: &mut Caller, view: &View) -> Result<(), ServiceError> {
+        self.cluster.check_ready()?;
+        caller.renew(view, self.cluster.platform.wall())
+    }
+
+    async fn evaluate_in_queue(
+        self: &Arc<Self>,
+        caller: Caller,
+        mut batch: Batch,
+    ) -> Result<Batch, ServiceError> {
+        let api = Arc::clone(self);
+        let job = self.limits.queues.run(Queue::Decisions, caller.account, |cancel| async move {
+            let is_cancelled = || cancel.is_cancelled();
+            let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
+            api.evaluate(&caller, &mut batch, limit.budget())?;
+            batch.results.resize_with(batch.requests.len(), || Err(Exhausted.into()));
+            Ok(batch)
+        });
+        job.await?
+    }
+
+    /// Evaluates the batch's remaining requests until `budget` runs out.
+    fn evaluate(
+        &self,
+        caller: &Caller,
+        batch: &mut Batch,
+        budget: Budget<'_>,
+    ) -> Result<(), ServiceError> {
+        let insight = match insight(caller, budget) {
+            Err(_) if budget.is_exhausted() => return Ok(()),
+            result => result?,
+        };
+        let global_keys = self.global_keys.for_decisions(&self.cluster);
+        for request in batch.requests.iter().skip(batch.results.len()) {
+            let result =
+                self.evaluate_one(&batch.view, caller, insight, &global_keys, request, budget);
+            if budget.is_exhausted() {
+                break;
+            }
+            batch.results.push(result);
+        }
+        Ok(())
+    }
+
+    fn evaluate_one(
+        &self,
+        view: &View,
+        caller: &Caller,
+        insight: Insight,
+        global_keys: &Arc<tidegate_policy::Context>,
+        request: &AuthorizationRequest,
+        budget: Budget<'_>,
+    ) -> Result<Answered, ServiceError> {
+        let cluster = &self.cluster;
+        let _span = tracing::info_span!("decision", node = %cluster.me).entered();
+        let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
+        let question = request.validate(&cluster.cluster_key, global_keys, budget)?;
+        let answered = tidegate_service::decide(view, caller, insight, &question, now, budget)?;
+        if let Some((service, _)) = request.action.split_once(':') {
+            self.usage.accesses.note(&answered.subject.principal, service, now);
+        }
+        let duration = cluster.platform.monotonic().saturating_sub(start);
+        cluster.metrics.decision_duration.observe(duration.as_secs_f64());
+        record::count(cluster, &answered);
+        Ok(answered)
+    }
+}
+
+/// Decides one request and explains why. The operation's row must be `Expensive`.
+///
+/// # Errors
+/// `AccessDenied` without `tidegate:Explain` on the principal; `LimitExceeded` if it takes too much
+/// work or is cancelled; the errors of a decision.
+pub async fn explain(
+    cx: &Context,
+    request: &AuthorizationRequest,
+) -> Result<Explained, ServiceError> {
+    let mut view = cx.view().await?;
+    let requests = core::slice::from_ref(request);
+    if let Some(groups) = groups_across_accounts(&view, cx.caller()?, requests) {
+        view = cx.view_of(&groups).await?;
+    }
+    let caller = cx.revalidate(&view)?;
+    let (answered, explanation) = explain_in(cx, &view, &caller, request)?;
+    record::count(cx.cluster()?, &answered);
+    Ok(Explained { answered, explanation, view, caller })
+}
+
+/// Like [`explain`], on a given view and without updating metrics. The console uses it to repeat a
+/// decision on earlier states.
+pub fn explain_in(
+    cx: &Context,
+    view: &View,
+    caller: &Caller,
+    request: &AuthorizationRequest,
+) -> Result<(Answered, Explanation), ServiceError> {
+    debug_assert!(cx.operation().queue().is_some(), "an explanation must run in a queue");
+    let api = cx.api()?;
+    let is_cancelled = || cx.is_cancelled();
+    let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
+    let global_keys = api.global_keys.for_decisions(&api.cluster);
+    let question = request.validate(cx.cluster_key(), &global_keys, limit.budget())?;
+    explain_question(view, caller, &question, cx.now(), limit.budget())
+}
+
+/// Returns all Raft groups that `requests` depend on, if they read other accounts than the
+/// caller's.
+fn groups_across_accounts(
+    view: &View,
+    caller: &Caller,
+    requests: &[AuthorizationRequest],
+) -> Option<Vec<GroupId>> {
+    let mut others = requests
+        .iter()
+        .filter_map(|request| other_account(view, caller, &request.action, &request.resource))
+        .peekable();
+    others.peek()?;
+    let accounts = others.chain([caller.account]);
+    let mut groups: Vec<GroupId> = accounts.flat_map(|account| view.groups_of(account)).collect();
+    groups.sort_unstable();
+    groups.dedup();
+    Some(groups)
+}

@@ -1,0 +1,76 @@
+//! Metrics and opt-in audit records for decisions.
+
+use serde_json::json;
+use tidegate_audit::{Event, cut};
+use tidegate_cluster::{Cluster, config::audit as config};
+use tidegate_net::{platform::random_id, telemetry::metrics::EffectLabel};
+use tidegate_policy::{Effect, wildcard_matches};
+use tidegate_service::{Answered, Caller, PermissionCheck, shown};
+
+use super::AuthorizationRequest;
+use crate::{audit::facts, consistency::ConsistencyMetadata, state::Api};
+
+/// Counts a decision by its effect.
+pub(super) fn count(cluster: &Cluster, answered: &Answered) {
+    let effect = match answered.decision.effect {
+        Effect::Allow => "allow",
+        Effect::ImplicitDeny => "implicit_deny",
+        Effect::ExplicitDeny => "explicit_deny",
+    };
+    cluster.metrics.decisions.get_or_create(&EffectLabel { effect }).inc();
+}
+
+/// Records a decision as a data event, if the setting `audit.decisions` selects it.
+pub(super) fn audit(
+    api: &Api,
+    caller: &Caller,
+    request: &AuthorizationRequest,
+    answered: &Answered,
+    metadata: &ConsistencyMetadata,
+) {
+    let (cluster, is_allowed) = (&api.cluster, answered.decision.is_allowed());
+    let effect = if is_allowed { config::Effect::Allow } else { config::Effect::Deny };
+    let selects = |filter: &config::Decisions| {
+        filter.effect.is_none_or(|wanted| wanted == effect)
+            && wildcard_matches(&filter.resource, &request.resource)
+    };
+    if !cluster.config.audit.decisions.iter().any(selects) {
+        return;
+    }
+    let context = |key| {
+        let value = caller.context.get(key).and_then(|value| value.as_slice().first());
+        value.map(|text| cut(text)).unwrap_or_default()
+    };
+    // A caller token lets its holder ask about the session, so only its access key id is recorded.
+    let principal = shown(&request.principal, &cluster.cluster_key)
+        .map_or_else(|| cut(&request.principal), |session| session.access_key);
+    let (action, resource) = (cut(&request.action), cut(&request.resource));
+    let mut event = Event {
+        id: random_id(cluster.platform.as_ref()).to_vec().into(),
+        time: api.audit_log.now(),
+        account: caller.account.as_u64(),
+        service: "tidegate".to_owned(),
+        name: "Authorize".to_owned(),
+        region: cluster.region.to_string(),
+        identity: facts::identity(caller),
+        address: context("aws:SourceIp"),
+        user_agent: context("aws:UserAgent"),
+        request: json!({ "principal": principal, "action": action, "resource": resource })
+            .to_string(),
+        read_only: true,
+        is_data: true,
+        ..Event::default()
+    };
+    let decision = answered.decision.clone();
+    facts::add_check(
+        &mut event,
+        &PermissionCheck { action, resource: request.resource.clone(), decision },
+    );
+    event.add_resource(&principal);
+    event.note("decisionId", &metadata.decision_id);
+    event.note("token", &metadata.token);
+    if !is_allowed {
+        event.fail("AccessDenied", answered.sentence.as_deref().unwrap_or_default());
+    }
+    api.audit_log.append_data_event(&event);
+}

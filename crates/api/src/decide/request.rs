@@ -1,0 +1,102 @@
+//! An authorization request as a client sends it, and its validation.
+
+use std::sync::Arc;
+
+use tidegate_authn::ClusterKey;
+use tidegate_policy::{Budget, Context, Value, catalogue::condition_key};
+use tidegate_service::{Question, Reason, ServiceError, shown};
+
+/// Condition keys in one request. Building a context takes quadratic time.
+const CONTEXT_KEYS_MAX: usize = 512;
+/// The fixed cost of a request, in steps of a [`Budget`].
+const REQUEST_STEPS: usize = 1_000;
+/// How much of an invalid value an error message repeats.
+const QUOTED_CHARS: usize = 200;
+
+/// A principal, action, resource and context to decide on.
+#[derive(Clone, Debug, Default)]
+pub struct AuthorizationRequest {
+    /// An ARN in the caller's account or a caller token; empty for the caller itself.
+    pub principal: String,
+    /// The action, such as `s3:GetObject`.
+    pub action: String,
+    /// An ARN, or `*`.
+    pub resource: String,
+    /// Condition keys with their values.
+    pub context: Vec<(String, Vec<String>)>,
+}
+
+fn invalid(message: String) -> ServiceError {
+    ServiceError::new(Reason::ValidationError, message)
+}
+
+impl AuthorizationRequest {
+    /// Validates the context, and adds `global_keys` as defaults.
+    pub(super) fn validate(
+        &self,
+        key: &ClusterKey,
+        global_keys: &Arc<Context>,
+        budget: Budget<'_>,
+    ) -> Result<Question<'_>, ServiceError> {
+        let keys = self.context.len();
+        if keys > CONTEXT_KEYS_MAX {
+            let message = format!("{keys} condition keys are more than {CONTEXT_KEYS_MAX}");
+            return Err(ServiceError::new(Reason::TooLarge, message));
+        }
+        budget.spend(REQUEST_STEPS + 4 * keys * keys);
+        budget.check()?;
+        let mut context = Context::default().over(Arc::clone(global_keys));
+        for (name, values) in &self.context {
+            context.insert(name, typed_value(name, values)?);
+        }
+        let Self { principal, action, resource, .. } = self;
+        Ok(Question { principal, shown: shown(principal, key), action, resource, context })
+    }
+}
+
+/// Checks values against the type of their key. Applications pass on what their users wrote, and a
+/// value that no policy can parse could bypass a deny.
+fn typed_value(name: &str, values: &[String]) -> Result<Value, ServiceError> {
+    let key = condition_key(name);
+    if let Some(key) = key {
+        let (name, wanted) = (key.name, key.value_type);
+        if let Some(value) = values.iter().find(|value| !wanted.admits(value)) {
+            let quoted: String = value.chars().take(QUOTED_CHARS).collect();
+            return Err(invalid(format!(
+                "the condition key {name} has the type {wanted}, and `{quoted}` is none"
+            )));
+        }
+        if !key.multivalued && values.len() > 1 {
+            return Err(invalid(format!("the condition key {name} takes one value")));
+        }
+    }
+    Ok(match values {
+        [one] if !key.is_some_and(|key| key.multivalued) => Value::One(one.clone()),
+        many => Value::Many(many.to_vec()),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn check(context: Vec<(String, Vec<String>)>) -> Result<(), Reason> {
+        let request = AuthorizationRequest { context, ..AuthorizationRequest::default() };
+        let key = ClusterKey::new(1, &[7; 32]).unwrap();
+        let validated = request.validate(&key, &Arc::default(), Budget::UNLIMITED);
+        validated.map(drop).map_err(|error| error.reason)
+    }
+
+    #[test]
+    fn a_context_is_checked_for_types_and_size() {
+        let address = |values: &[&str]| {
+            vec![("aws:sourceip".to_owned(), values.iter().map(|&v| v.to_owned()).collect())]
+        };
+        assert_eq!(check(address(&["10.0.0.1"])), Ok(()));
+        assert_eq!(check(address(&["nowhere"])), Err(Reason::ValidationError));
+        assert_eq!(check(address(&["10.0.0.1", "10.0.0.2"])), Err(Reason::ValidationError));
+        let keys = |count| (0..count).map(|n| (format!("a:{n}"), Vec::new())).collect();
+        assert_eq!(check(keys(CONTEXT_KEYS_MAX)), Ok(()));
+        assert_eq!(check(keys(CONTEXT_KEYS_MAX + 1)), Err(Reason::TooLarge));
+    }
+}
