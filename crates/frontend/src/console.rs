@@ -1,9 +1,10 @@
-//! The door for browsers: it checks where a request comes from, finds the person, and has
-//! `tidegate-console` draw the page. See `docs/adr/0141-the-console-is-a-client.md`.
+//! The console front end: checks a request's origin, finds the signed-in user, and lets
+//! `tidegate-console` render the page. See `docs/adr/0141-the-console-is-a-client.md`.
 
 mod agent;
 mod calls;
 mod history;
+mod offers;
 mod pulse;
 mod reads;
 
@@ -12,36 +13,40 @@ use std::{io, sync::Arc, time::Duration};
 use bytes::Bytes;
 use futures::Stream;
 use http::{HeaderValue, Method, Request, Response, StatusCode, header, request::Parts};
-use http_body_util::{BodyExt as _, Full, LengthLimitError, Limited};
+use http_body_util::Full;
 use hyper::body::Incoming;
+use tidegate_api::ApiError;
 use tidegate_audit::Attribute;
-use tidegate_authn::Secret;
+use tidegate_aws_protocol::Code;
+use tidegate_cluster::{Cluster, config::console::Console};
 use tidegate_console::{CONTENT_SECURITY_POLICY, Reply};
-use tidegate_service::Caller;
-use tokio::sync::watch;
-
-use self::{agent::Agent, history::History};
-use crate::{aws, grpc, sign_in};
-use tidegate_cluster::{cluster::Cluster, config::console::Console};
 use tidegate_net::{
     connection::{Accepted, Greeting, PeerIdentity},
     fair_limiter::FairLimiter,
     tls::{NodeTls, TlsError},
+};
+use tokio::sync::watch;
+
+use self::{agent::Agent, history::History};
+use crate::{
+    http_server,
+    sign_in::{self, Person, Visit},
+    state::Frontend,
 };
 
 /// Bytes of a form. The longest policy fits when each of its bytes is percent-encoded.
 const FORM_BYTES_MAX: usize = 256 << 10;
 /// How long a form may take to arrive.
 const FORM_WAIT_MAX: Duration = Duration::from_secs(10);
-/// Pages that are drawn for one account at a time.
+/// Concurrent page requests of one account.
 const PAGES_AT_ONCE_MAX: usize = 64;
-/// The same for one user or role, so that nobody keeps the others from a quarantine.
+/// The same for one user or role, so that none can prevent the others from setting a quarantine.
 const PAGES_OF_PRINCIPAL_MAX: usize = 24;
 /// Identity providers and the AWS CLI post to these paths. Their proof is in the body.
 const FOREIGN_POSTS: [&str; 2] = ["/saml/", "/v1/token"];
-/// The script sends this header with requests that the person has not asked for.
+/// The script sends this header with requests that the user did not initiate.
 const PASSIVE: &str = "x-tidegate-passive";
-/// Every answer has these headers. With `no-referrer`, forms would send `Origin: null`.
+/// Every response has these headers. With `no-referrer`, forms would send `Origin: null`.
 const HEADERS: [(&str, &str); 7] = [
     ("content-security-policy", CONTENT_SECURITY_POLICY),
     ("x-content-type-options", "nosniff"),
@@ -52,34 +57,21 @@ const HEADERS: [(&str, &str); 7] = [
     ("cache-control", "no-store"),
 ];
 
-type Answer = Response<Full<Bytes>>;
+type HttpResponse = Response<Full<Bytes>>;
 
-/// A browser's request with its whole body.
-pub(crate) struct Visit {
-    pub(crate) parts: Parts,
-    pub(crate) body: Bytes,
-    pub(crate) peer: PeerIdentity,
+/// The state that all console requests share.
+struct Server {
+    frontend: Arc<Frontend>,
+    history: Arc<History>,
+    account_pages: Arc<FairLimiter>,
+    principal_pages: Arc<FairLimiter>,
 }
 
-/// Somebody who has signed in, with temporary credentials that the browser never gets.
-pub(crate) struct Person {
-    pub(crate) caller: Caller,
-    pub(crate) access_key_id: String,
-    pub(crate) secret: Secret,
-    pub(crate) token: String,
-}
-
-/// The parts that all visits share.
-struct Door {
-    cluster: Arc<Cluster>,
-    grpc: grpc::InnerDoor,
-    history: History,
-    pages: Arc<FairLimiter>,
-    own_pages: Arc<FairLimiter>,
-}
-
-/// Chooses how the listener greets browsers.
-pub(crate) fn greeting(settings: &Console, tls: Option<NodeTls>) -> Result<Greeting, TlsError> {
+/// Chooses the listener's handshake: plain, or TLS with the console's or the node's certificate.
+///
+/// # Errors
+/// The console's certificate or key cannot be used.
+pub fn greeting(settings: &Console, tls: Option<NodeTls>) -> Result<Greeting, TlsError> {
     let Some(tls) = tls.filter(|_| !settings.is_plain()) else { return Ok(Greeting::Plain) };
     match (&settings.certificate, &settings.key) {
         (Some(certificate), Some(key)) => {
@@ -90,64 +82,69 @@ pub(crate) fn greeting(settings: &Console, tls: Option<NodeTls>) -> Result<Greet
 }
 
 /// Serves browsers until the node stops.
-pub(crate) async fn serve(
-    cluster: Arc<Cluster>,
+pub async fn serve(
+    frontend: Arc<Frontend>,
     incoming: impl Stream<Item = io::Result<Accepted>> + Send,
     stop: watch::Receiver<bool>,
 ) {
-    let door = Arc::new(Door {
-        grpc: grpc::inner_door(&cluster),
-        cluster,
-        history: History::default(),
-        pages: FairLimiter::new(PAGES_AT_ONCE_MAX),
-        own_pages: FairLimiter::new(PAGES_OF_PRINCIPAL_MAX),
+    let server = Arc::new(Server {
+        frontend,
+        history: Arc::default(),
+        account_pages: FairLimiter::new(PAGES_AT_ONCE_MAX),
+        principal_pages: FairLimiter::new(PAGES_OF_PRINCIPAL_MAX),
     });
     tokio::select! {
-        () = aws::serve_http(handler(Arc::clone(&door)), incoming, stop) => {}
-        () = door.history.follow(&door.cluster) => {}
+        biased;
+        () = http_server::serve(handler(Arc::clone(&server)), incoming, stop) => {}
+        () = server.history.follow(&server.frontend.api.cluster) => {}
     }
 }
 
-fn handler(door: Arc<Door>) -> aws::Handler {
+fn handler(server: Arc<Server>) -> http_server::Handler {
     Arc::new(move |request, peer| {
-        let door = Arc::clone(&door);
-        Box::pin(
-            async move { secured(door.answer(request, &peer).await, &door.cluster.config.console) },
-        )
+        let server = Arc::clone(&server);
+        Box::pin(async move {
+            let settings = &server.frontend.api.cluster.config.console;
+            with_security_headers(server.handle(request, &peer).await, settings)
+        })
     })
 }
 
-impl Door {
-    async fn answer(&self, request: Request<Incoming>, peer: &PeerIdentity) -> Answer {
+impl Server {
+    async fn handle(&self, request: Request<Incoming>, peer: &PeerIdentity) -> HttpResponse {
+        let api = &self.frontend.api;
         let (parts, body) = request.into_parts();
-        if let Some(refusal) = misdirected(&self.cluster, &parts, peer) {
-            return refusal;
+        if let Some(rejection) = misdirected(&api.cluster, &parts, peer) {
+            return rejection;
         }
         if let Some(asset) = tidegate_console::asset(parts.uri.path()) {
-            let mut answer = typed(StatusCode::OK, asset.content_type, asset.text);
+            let mut response = typed(StatusCode::OK, asset.content_type, asset.text);
             let lifetime = HeaderValue::from_static("public, max-age=31536000, immutable");
-            answer.headers_mut().insert(header::CACHE_CONTROL, lifetime);
-            return answer;
+            response.headers_mut().insert(header::CACHE_CONTROL, lifetime);
+            return response;
         }
-        let visit = match read_body(&self.cluster, body, peer).await {
+        let body = api.limits.read_body(body, peer.address, FORM_BYTES_MAX, FORM_WAIT_MAX);
+        let visit = match body.await {
             Ok(body) => Visit { parts, body, peer: peer.clone() },
-            Err(status) => return plain(status, "The form is too large, or did not arrive."),
+            Err(error) => {
+                return plain(body_status(&error), "The form is too large, or did not arrive.");
+            }
         };
-        if let Some(answer) = Box::pin(sign_in::serve(&self.cluster, &visit)).await {
-            return answer;
+        if let Some(response) = Box::pin(sign_in::serve(&self.frontend, &visit)).await {
+            return response;
         }
         let is_active = !visit.parts.headers.contains_key(PASSIVE);
-        match Box::pin(sign_in::person(&self.cluster, &visit, is_active)).await {
+        match Box::pin(sign_in::person(&self.frontend, &visit, is_active)).await {
             Ok((person, cookie)) => {
-                let mut answer = self.page(&visit, &person).await;
-                answer.headers_mut().extend(cookie.map(|cookie| (header::SET_COOKIE, cookie)));
-                answer
+                let mut response = self.page(&visit, &person).await;
+                response.headers_mut().extend(cookie.map(|cookie| (header::SET_COOKIE, cookie)));
+                response
             }
-            Err(answer) => answer,
+            Err(response) => response,
         }
     }
 
-    async fn page(&self, visit: &Visit, person: &Person) -> Answer {
+    async fn page(&self, visit: &Visit, person: &Person) -> HttpResponse {
         let Visit { parts, body, peer } = visit;
         let form = match parts.method {
             Method::GET | Method::HEAD => None,
@@ -160,14 +157,16 @@ impl Door {
         }
         let principal =
             Attribute::Principal.term(account, &person.caller.reference.id).cast_unsigned();
-        let Some(_shares) =
-            self.own_pages.take(principal).and_then(|own| Some((own, self.pages.take(account)?)))
+        let Some(_permits) = self
+            .principal_pages
+            .take(principal)
+            .and_then(|own| Some((own, self.account_pages.take(account)?)))
         else {
             return plain(StatusCode::TOO_MANY_REQUESTS, "Too many pages at once. Try again.");
         };
         let query = parts.uri.query().unwrap_or_default();
         let request = tidegate_console::Request::new(parts.uri.path(), query, form);
-        let agent = Agent { door: self, cluster: &self.cluster, visit, person };
+        let agent = Agent::new(&self.frontend.api, &self.history, visit, person);
         match tidegate_console::answer(&agent, &request).await {
             Reply::Page { status, html } => {
                 let status =
@@ -179,14 +178,14 @@ impl Door {
     }
 }
 
-/// The host that the browser has called.
+/// Returns the host that the browser requested.
 fn host(parts: &Parts) -> &str {
     let of_header = || parts.headers.get(header::HOST)?.to_str().ok();
     parts.uri.authority().map(http::uri::Authority::as_str).or_else(of_header).unwrap_or_default()
 }
 
-/// Answers a request that calls the console by another name, or that another site has sent.
-fn misdirected(cluster: &Cluster, parts: &Parts, peer: &PeerIdentity) -> Option<Answer> {
+/// Redirects or rejects a request that uses another host name, or that another site sent.
+fn misdirected(cluster: &Cluster, parts: &Parts, peer: &PeerIdentity) -> Option<HttpResponse> {
     let settings = &cluster.config.console;
     if settings.is_plain()
         && !peer.address.is_loopback()
@@ -203,52 +202,44 @@ fn misdirected(cluster: &Cluster, parts: &Parts, peer: &PeerIdentity) -> Option<
             .then(|| see_other(format!("{}/{}", settings.url, path.trim_start_matches('/'))));
     }
     let is_from_here = parts.headers.get(header::ORIGIN).is_some_and(|origin| *origin == called);
-    let is_taken = (is_own && is_from_here)
+    let is_accepted = (is_own && is_from_here)
         || FOREIGN_POSTS.iter().any(|path| parts.uri.path().starts_with(path));
-    (!is_taken).then(|| plain(StatusCode::FORBIDDEN, "This form does not come from the console."))
+    (!is_accepted)
+        .then(|| plain(StatusCode::FORBIDDEN, "This form does not come from the console."))
 }
 
-async fn read_body(
-    cluster: &Cluster,
-    body: Incoming,
-    peer: &PeerIdentity,
-) -> Result<Bytes, StatusCode> {
-    let place = cluster.arrivals.take(peer.address).ok_or(StatusCode::TOO_MANY_REQUESTS)?;
-    tokio::select! {
-        biased;
-        collected = Limited::new(body, FORM_BYTES_MAX).collect() => match collected {
-            Ok(collected) => Ok(collected.to_bytes()),
-            Err(error) if error.is::<LengthLimitError>() => Err(StatusCode::PAYLOAD_TOO_LARGE),
-            Err(_) => Err(StatusCode::BAD_REQUEST),
-        },
-        () = place.gone() => Err(StatusCode::TOO_MANY_REQUESTS),
-        () = tokio::time::sleep(FORM_WAIT_MAX) => Err(StatusCode::REQUEST_TIMEOUT),
+/// Returns the status for a form whose body could not be read.
+fn body_status(error: &ApiError) -> StatusCode {
+    match error.aws().code {
+        Code::RequestEntityTooLarge => StatusCode::PAYLOAD_TOO_LARGE,
+        Code::Throttling => StatusCode::TOO_MANY_REQUESTS,
+        _ => StatusCode::BAD_REQUEST,
     }
 }
 
-/// Adds the security headers that an answer has not set itself.
-fn secured(mut answer: Answer, settings: &Console) -> Answer {
+/// Adds the security headers that a response has not set itself.
+fn with_security_headers(mut response: HttpResponse, settings: &Console) -> HttpResponse {
     let only_tls = ("strict-transport-security", "max-age=31536000; includeSubDomains");
     for (name, value) in HEADERS.into_iter().chain((!settings.is_plain()).then_some(only_tls)) {
-        answer.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
+        response.headers_mut().entry(name).or_insert(HeaderValue::from_static(value));
     }
-    answer
+    response
 }
 
-fn typed(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> Answer {
-    let mut answer = Response::new(Full::new(body.into()));
-    *answer.status_mut() = status;
-    answer.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
-    answer
+fn typed(status: StatusCode, content_type: &'static str, body: impl Into<Bytes>) -> HttpResponse {
+    let mut response = Response::new(Full::new(body.into()));
+    *response.status_mut() = status;
+    response.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type));
+    response
 }
 
-fn plain(status: StatusCode, text: &'static str) -> Answer {
+fn plain(status: StatusCode, text: &'static str) -> HttpResponse {
     typed(status, "text/plain; charset=utf-8", text)
 }
 
-fn see_other(location: String) -> Answer {
-    let mut answer = plain(StatusCode::SEE_OTHER, "");
+fn see_other(location: String) -> HttpResponse {
+    let mut response = plain(StatusCode::SEE_OTHER, "");
     let location = HeaderValue::try_from(location).unwrap_or(HeaderValue::from_static("/"));
-    answer.headers_mut().insert(header::LOCATION, location);
-    answer
+    response.headers_mut().insert(header::LOCATION, location);
+    response
 }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use askama::Template;
 use tidegate_policy::{
-    CompiledPolicy, Context, Effect, PolicyDocument, PolicyKind, PolicySource, StatementEffect,
-    StatementRef, catalogue,
+    CompiledPolicy, Context, Effect, PolicyDocument, PolicyKind, PolicySource, PrincipalKind,
+    StatementEffect, StatementRef, catalogue,
     explain::{Change, Compared, Edit, NearMiss},
 };
 use tidegate_service::Question;
@@ -303,7 +303,16 @@ fn reason(explained: &Explained, resource: &str) -> String {
     }
     let decision = &explained.explanation.decision;
     match (decision.effect, decision.statements.first()) {
-        (Effect::Allow, None) => "The root user needs no policy.".to_owned(),
+        (Effect::Allow, None)
+            if explained.answered.subject.principal.kind == PrincipalKind::Root =>
+        {
+            "The root user needs no policy.".to_owned()
+        }
+        (Effect::Allow, None) => format!("The policies of both accounts allow it on {resource}."),
+        // The operation rejects the request regardless of policies.
+        _ if decision.policy_type.is_none() && !decision.is_allowed() => {
+            explained.explanation.sentence.clone().unwrap_or_default()
+        }
         (Effect::Allow, Some(statement)) => {
             format!("{} allows it on {resource}.", named(statement))
         }

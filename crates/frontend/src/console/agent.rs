@@ -1,24 +1,50 @@
-//! The node as the pages see it: it acts for one person during one request.
+//! The node as the pages see it: it acts for one signed-in user during one request.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
+use http::{header, request::Parts};
+use tidegate_api::{Api, Queue, request::Source};
+use tidegate_cluster::Cluster;
 use tidegate_console::node::{
     At, Explained, IamAnswer, Node, Offer, Pulse, Refusal, Snapshot, Viewer,
 };
+use tidegate_model::Collection;
 use tidegate_policy::UnixMillis;
 use tidegate_service::{Question, is_operator};
 
-use super::{Door, Person, Visit};
-use tidegate_cluster::cluster::Cluster;
+use super::history::History;
+use crate::sign_in::{Person, Visit};
 
-/// Acts for a person.
+/// Acts on behalf of a signed-in user.
 pub(super) struct Agent<'a> {
-    pub(super) door: &'a Door,
+    pub(super) api: &'a Arc<Api>,
     pub(super) cluster: &'a Cluster,
+    pub(super) history: &'a Arc<History>,
     pub(super) visit: &'a Visit,
     pub(super) person: &'a Person,
+    /// The browser's request without `Referer`. A page's signed requests have none, and its direct
+    /// reads must have the same condition keys.
+    pub(super) parts: Parts,
+}
+
+impl<'a> Agent<'a> {
+    pub(super) fn new(
+        api: &'a Arc<Api>,
+        history: &'a Arc<History>,
+        visit: &'a Visit,
+        person: &'a Person,
+    ) -> Self {
+        let mut parts = visit.parts.clone();
+        parts.headers.remove(header::REFERER);
+        Self { api, cluster: &api.cluster, history, visit, person, parts }
+    }
+
+    /// Returns the browser's connection, which every request of the page is attributed to.
+    pub(super) fn source(&self) -> Source {
+        Source::direct(Some(&self.visit.peer))
+    }
 }
 
 impl Node for Agent<'_> {
@@ -48,15 +74,15 @@ impl Node for Agent<'_> {
     }
 
     fn offer(&self, action: &str, arn: Option<&str>) -> Offer {
-        self.foresee(action, arn)
+        self.predict(action, arn)
     }
 
     fn snapshot(
         &self,
         operation: &'static str,
-        kind: Option<&'static str>,
+        collection: Option<Collection>,
     ) -> BoxFuture<'_, Result<Snapshot, Refusal>> {
-        Box::pin(self.read_account(operation, kind))
+        Box::pin(self.read_account(operation, collection))
     }
 
     fn explain<'a>(
@@ -64,22 +90,19 @@ impl Node for Agent<'_> {
         question: Question<'a>,
         positions: &'a [u64],
     ) -> BoxFuture<'a, Result<Explained, Refusal>> {
-        Box::pin(self.explain_question(question, positions))
+        Box::pin(self.explain_request(question, positions))
     }
 
     fn pulse<'a>(&'a self, token: &'a str) -> BoxFuture<'a, Pulse> {
-        Box::pin(self.take_pulse(token))
+        Box::pin(self.replication_status(token))
     }
 
     fn compute(&self, work: Box<dyn FnOnce() + Send>) -> BoxFuture<'_, ()> {
         Box::pin(async move {
-            let turn = self.cluster.heavy.drafts.of(self.person.caller.account.as_u64()).await;
-            // The turn lasts as long as the work, also if the browser hangs up.
-            let done = tokio::task::spawn_blocking(move || {
-                work();
-                drop(turn);
-            });
-            if let Err(error) = done.await {
+            let (queues, account) = (&self.api.limits.queues, self.person.caller.account);
+            if let Err(error) =
+                queues.run(Queue::Analysis, account, |_| async move { work() }).await
+            {
                 tracing::error!(%error, "the console's computation has failed");
             }
         })

@@ -1,27 +1,32 @@
-//! Signs a page's calls with the person's credentials, and hands them to the clients' own doors.
+//! Signs a page's requests with the user's credentials, and passes them to the AWS and gRPC front
+//! ends like those of any other client.
 
 use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderMap, Request, Response, header, request::Parts};
 use http_body_util::{BodyExt as _, Full};
+use tidegate_api::{
+    Operation, Service,
+    forward::{self, ForwardedResponse},
+    request::{Protocol, RequestHead, TOKEN_HEADER},
+};
 use tidegate_authn::{amz_date, payload_hash, sign_request};
+use tidegate_aws_protocol::GLOBAL_REGION;
+use tidegate_cluster::Cluster;
 use tidegate_console::node::{At, IamAnswer, Refusal};
-use tidegate_proto::peer::v1::{CarryRequest, Door};
+use tidegate_net::platform::random_id;
+use tidegate_proto::peer::v1::{Arrival, CarryRequest};
 use tidegate_replica::NodeId;
 use tonic::{Code, Status, body::Body};
 use tonic_types::StatusExt as _;
-use tower::Service as _;
 
-use super::{Person, agent::Agent, host};
-use crate::{aws, grpc::timeout};
-use tidegate_api::{context, forward};
-use tidegate_audit_log::log;
-use tidegate_cluster::cluster::Cluster;
+use super::{agent::Agent, host};
+use crate::{aws, grpc, sign_in::Person};
 
-/// The time that a person waits for a call, formatted as `grpc-timeout`.
-const PATIENCE: &str = "10S";
-/// How long another node may take to answer.
+/// How long a page waits for a request.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// How long another node may take to respond.
 const OTHER_NODE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 fn unavailable(error: impl core::fmt::Display) -> Refusal {
@@ -37,7 +42,7 @@ fn check_status(headers: &HeaderMap) -> Result<(), Refusal> {
 }
 
 impl Agent<'_> {
-    /// Makes the head of a signed request that comes from the browser's address.
+    /// Builds the head of a signed request.
     fn signed(
         &self,
         scope: (&str, &str),
@@ -47,10 +52,10 @@ impl Agent<'_> {
     ) -> Result<Parts, Refusal> {
         let Person { access_key_id, secret, token, .. } = self.person;
         let (hash, date) = (payload_hash(payload), amz_date(self.cluster.platform.real_wall()));
-        // Without it a voter would take two equal calls of one second for one.
-        let number = context::decision_id(self.cluster);
+        // Without it, a voter would treat two identical requests within a second as a retry.
+        let invocation_id = hex::encode(random_id(self.cluster.platform.as_ref()));
         let mut headers = vec![
-            ("amz-sdk-invocation-id", number.as_str()),
+            ("amz-sdk-invocation-id", invocation_id.as_str()),
             ("host", host(&self.visit.parts)),
             ("x-amz-content-sha256", &hash),
             ("x-amz-date", &date),
@@ -62,8 +67,7 @@ impl Agent<'_> {
         let mut request = Request::post(path)
             .header(header::AUTHORIZATION, signature)
             .header(header::CONTENT_TYPE, content_type)
-            .header("grpc-timeout", PATIENCE)
-            .extension(self.visit.peer.clone());
+            .header("grpc-timeout", format!("{}S", TIMEOUT.as_secs()));
         for (name, value) in headers {
             request = request.header(name, value);
         }
@@ -76,12 +80,11 @@ impl Agent<'_> {
     pub(super) async fn call_iam(&self, form: String) -> Result<IamAnswer, Refusal> {
         let body = Bytes::from(form);
         let parts =
-            self.signed((aws::GLOBAL, "iam"), "/", "application/x-www-form-urlencoded", &body)?;
-        let call = Box::pin(aws::from_console(self.cluster, parts, &body, &self.visit.peer));
-        let answer = timeout::within(Some(PATIENCE), self.cluster.platform.monotonic(), call).await;
-        let (parts, body) = answer.into_parts();
+            self.signed((GLOBAL_REGION, "iam"), "/", "application/x-www-form-urlencoded", &body)?;
+        let response = aws::handle(self.api, parts, body, self.source(), Some(TIMEOUT));
+        let (parts, body) = Box::pin(response).await.into_parts();
         let Ok(body) = body.collect().await;
-        let token = parts.headers.get("x-tidegate-token").and_then(|token| token.to_str().ok());
+        let token = parts.headers.get(TOKEN_HEADER).and_then(|token| token.to_str().ok());
         Ok(IamAnswer {
             xml: String::from_utf8_lossy(&body.to_bytes()).into_owned(),
             token: token.unwrap_or_default().to_owned(),
@@ -98,40 +101,51 @@ impl Agent<'_> {
         let parts = self.signed(scope, path, "application/grpc", &message)?;
         let length = u32::try_from(message.len()).map_err(unavailable)?;
         let body = Bytes::from([&[0][..], &length.to_be_bytes(), &message].concat());
-        let answer = match at {
+        let response = match at {
             At::Node(node) if node != self.cluster.me.0 => {
-                self.carry(NodeId(node), parts, body).await?
+                self.forward(NodeId(node), parts, body).await?
             }
             _ => {
                 let request = Request::from_parts(parts, Body::new(Full::new(body)));
-                let Ok(answer) = self.door.grpc.clone().call(request).await;
-                answer
+                Box::pin(grpc::handle(self.api, request, self.source())).await
             }
         };
-        check_status(answer.headers())?;
-        let collected = answer.into_body().collect().await.map_err(unavailable)?;
+        check_status(response.headers())?;
+        let collected = response.into_body().collect().await.map_err(unavailable)?;
         collected.trailers().map_or(Ok(()), check_status)?;
         Ok(collected.to_bytes())
     }
 
-    /// Brings a call to another node, which verifies and authorizes it itself.
-    async fn carry(
+    /// Forwards a gRPC request to another node, which authenticates and authorizes it.
+    async fn forward(
         &self,
         node: NodeId,
-        mut parts: Parts,
+        parts: Parts,
         body: Bytes,
     ) -> Result<Response<Body>, Refusal> {
-        let (cluster, peer) = (self.cluster, &self.visit.peer);
+        let cluster = self.cluster;
         let view = cluster.views.load();
-        // A node can open the session tokens that it sees, and a read replica is trusted less.
+        // A node can decrypt the session tokens that it sees, and a read replica is trusted less.
         if !Cluster::development(&view)
             && !view.directory.speaks_for(node.0, self.person.caller.account)
         {
             return Err(unavailable(format!("The console does not show your session to {node}.")));
         }
-        log::call::arrive(cluster, &mut parts, Some(peer));
-        let call = Some(forward::kept(Door::Grpc, &parts, body, Some(peer.address)));
-        let answer = cluster.peers.carry_unshaped(node, OTHER_NODE_WAIT_MAX, CarryRequest { call });
-        Ok(forward::answered(answer.await.map_err(unavailable)?)?)
+        let source = self.source();
+        let arrival = Arrival {
+            event_id: random_id(cluster.platform.as_ref()).to_vec().into(),
+            time: self.api.audit_log.now(),
+            tls: source.tls.to_string(),
+        };
+        // The other node finds the operation from the path.
+        let operation = Operation::unsupported(Service::Tidegate, None);
+        let head = RequestHead::new(Protocol::Grpc, operation, parts, source);
+        let request =
+            CarryRequest { call: Some(forward::encode_request(&head, body, Some(arrival))) };
+        let response = cluster.peers.carry_unshaped(node, OTHER_NODE_WAIT_MAX, request).await;
+        let response = ForwardedResponse::decode(response.map_err(unavailable)?);
+        Ok(response
+            .ok_or_else(|| unavailable(format!("The response of {node} is malformed.")))?
+            .into_grpc())
     }
 }

@@ -1,7 +1,8 @@
-//! Keeps the earlier states of groups that other nodes still decide on.
+//! Retains the earlier states of Raft groups that lagging nodes still decide on.
 //!
-//! Nobody can ask a region that is cut off. But gossip has told its position, and the state at that
-//! position gives its answers. States share their memory, and go once every node has passed them.
+//! A partitioned region cannot be queried, but gossip has reported its position, and the state at
+//! that position reproduces its decisions. States share memory, and are dropped once every node has
+//! passed them.
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -11,10 +12,10 @@ use tidegate_policy::AccountId;
 use tidegate_replica::{GroupId, Origin};
 
 use super::pulse::gossip_status;
-use tidegate_cluster::cluster::Cluster;
+use tidegate_cluster::Cluster;
 
-/// The pause between two looks at the view. A state that lasts less long may be missed.
-const LOOK_EVERY: Duration = Duration::from_millis(100);
+/// How often the view is sampled. A shorter-lived state may be missed.
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// The newest states of a group that are kept, beside one for each node that is further behind.
 const RECENT_STATES_MAX: usize = 8;
 
@@ -59,7 +60,7 @@ impl History {
                     prune(states, peers.clone().map(|peer| peer.published.get(*origin)));
                 }
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 

@@ -1,4 +1,4 @@
-//! Tells a page how fresh it is and how far the other nodes are, from what gossip has heard.
+//! Reports how fresh a page is and how far the other nodes have replicated, according to gossip.
 
 use std::time::Duration;
 
@@ -9,20 +9,20 @@ use tokio::sync::oneshot;
 
 use super::agent::Agent;
 use tidegate_cluster::{
-    cluster::Cluster,
+    Cluster,
     gossip::{Input, PeerStatus, Status},
     peer_authz::silence,
 };
 
-/// How long a page waits for the person's own change, and for the gossip's answer.
+/// How long a page waits for the user's own change, and for the gossip status.
 const PULSE_WAIT_MAX: Duration = Duration::from_secs(2);
-/// A node that has sent nothing for so long is shown as cut off.
+/// A node that has sent nothing for this long is shown as partitioned.
 const CUT_OFF_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) async fn gossip_status(cluster: &Cluster) -> Option<Status> {
-    let (reply, answer) = oneshot::channel();
+    let (reply, status) = oneshot::channel();
     cluster.gossip.offer(Input::Status(reply));
-    tokio::time::timeout(PULSE_WAIT_MAX, answer).await.ok()?.ok()
+    tokio::time::timeout(PULSE_WAIT_MAX, status).await.ok()?.ok()
 }
 
 fn covers(clock: &Clock, wanted: &Clock) -> bool {
@@ -30,7 +30,7 @@ fn covers(clock: &Clock, wanted: &Clock) -> bool {
 }
 
 impl Agent<'_> {
-    pub(super) async fn take_pulse(&self, token: &str) -> Pulse {
+    pub(super) async fn replication_status(&self, token: &str) -> Pulse {
         let (cluster, caller) = (self.cluster, &self.person.caller);
         let token = Token::read_in(&cluster.cluster_key, &cluster.views.load(), token);
         let saved = token.ok().map(|token| token.positions);
@@ -45,7 +45,7 @@ impl Agent<'_> {
             shows_saved: saved.as_ref().map(|saved| covers(&view.positions, saved)),
             ..Pulse::default()
         };
-        let may_see = self.foresee("tidegate:GetReplicationStatus", Some("*")) == Offer::Allowed;
+        let may_see = self.predict("tidegate:GetReplicationStatus", Some("*")) == Offer::Allowed;
         if may_see && let Some(status) = gossip_status(cluster).await {
             let placement = view.directory.placement(caller.group);
             pulse.home = placement.map(|p| p.region.clone()).unwrap_or_default();
@@ -69,8 +69,7 @@ impl Agent<'_> {
         let published = if is_here { &view.positions } else { &peer.published };
         let position = published.get(origin);
         let behind = (position < view.positions.get(origin)).then(|| {
-            let since =
-                self.door.history.current_at(origin, position).unwrap_or(cluster.own.started);
+            let since = self.history.current_at(origin, position).unwrap_or(cluster.own.started);
             cluster.platform.monotonic().saturating_sub(since)
         });
         let lacking = view.positions.iter().filter(|(origin, at)| published.get(*origin) < *at);
