@@ -1,9 +1,12 @@
-//! The one place where a reason becomes a gRPC status.
+//! The one place where an error becomes a gRPC status.
 
-use tidegate_service::{Reason, ServiceError};
+use tidegate_api::ApiError;
+use tidegate_aws_protocol::Code as AwsCode;
+use tidegate_service::Reason;
 use tonic::{Code, Status};
-use tonic_types::{ErrorDetails, StatusExt};
+use tonic_types::{ErrorDetails, StatusExt as _};
 
+/// The domain of `google.rpc.ErrorInfo`.
 const DOMAIN: &str = "tidegate.dev";
 
 fn code(reason: Reason) -> Code {
@@ -41,23 +44,21 @@ fn code(reason: Reason) -> Code {
     }
 }
 
-/// The status of a refusal, with `google.rpc.ErrorInfo`.
-#[expect(
-    clippy::disallowed_types,
-    reason = "what tonic-types takes; the order is lost on the wire"
-)]
-pub(crate) fn status(error: &ServiceError) -> Status {
-    tidegate_api::audit::record::refused(|| error.clone().into());
-    let (name, retryable) = (error.reason.row().0, error.retryable());
-    let details = error.details.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
-    let metadata: std::collections::HashMap<String, String> =
-        details.chain([("retryable".to_owned(), retryable.to_string())]).collect();
-    let details = ErrorDetails::with_error_info(name, DOMAIN, metadata);
-    Status::with_error_details(code(error.reason), error.message.clone(), details)
+/// Creates an error that is reported as `UNIMPLEMENTED`, which has no [`Reason`].
+pub(super) fn unimplemented(message: &str) -> ApiError {
+    ApiError::new(AwsCode::InvalidAction, message)
 }
 
-/// For the `?` of handlers.
-#[expect(clippy::needless_pass_by_value, reason = "the shape that `map_err` takes")]
-pub(crate) fn refuse(error: ServiceError) -> Status {
-    status(&error)
+/// Returns the status of an error, with `google.rpc.ErrorInfo`.
+#[expect(clippy::disallowed_types, reason = "tonic-types takes a HashMap; its order is irrelevant")]
+pub(super) fn from_error(error: &ApiError) -> Status {
+    if error.aws().code == AwsCode::InvalidAction {
+        return Status::unimplemented(error.to_string());
+    }
+    let error = error.service();
+    let details = error.details.iter().map(|(key, value)| ((*key).to_owned(), value.clone()));
+    let metadata: std::collections::HashMap<String, String> =
+        details.chain([("retryable".to_owned(), error.retryable().to_string())]).collect();
+    let details = ErrorDetails::with_error_info(error.reason.row().0, DOMAIN, metadata);
+    Status::with_error_details(code(error.reason), error.message.clone(), details)
 }

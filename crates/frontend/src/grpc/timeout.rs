@@ -1,37 +1,19 @@
-//! How long a call may wait: what its caller gives it, less what the answer needs for its way back, and never longer than the node allows.
+//! Parses the `grpc-timeout` header.
 //!
-//! A call that is given up by its transport ends without a reason. So whoever waits gives up a little earlier and says what it was
-//! waiting for.
+//! A request that the transport times out ends without a reason. The node therefore stops waiting
+//! slightly earlier, and reports what it was waiting for.
 
-use core::{future::Future, time::Duration};
+use core::time::Duration;
 
-/// Most that is kept for the way back.
-const WAY_BACK_MAX: Duration = Duration::from_millis(500);
+/// The most time that is reserved for the response to reach the client.
+const MARGIN_MAX: Duration = Duration::from_millis(500);
 
-tokio::task_local! {
-    /// When the call must be answered, on the platform's monotonic clock.
-    static END: Duration;
+/// Returns how long the node may wait; `None` if the header is malformed.
+pub(super) fn from_header(header: &str) -> Option<Duration> {
+    parse(header).map(|timeout| timeout.saturating_sub((timeout / 8).min(MARGIN_MAX)))
 }
 
-/// Runs a call that has to be answered within the time of its `grpc-timeout` header, if it has one. `now` is monotonic.
-pub(crate) async fn within<F: Future>(header: Option<&str>, now: Duration, call: F) -> F::Output {
-    match header.and_then(parse) {
-        Some(timeout) => END.scope(now + usable(timeout), call).await,
-        None => call.await,
-    }
-}
-
-/// How long the present call may still wait, at most `longest`.
-pub(crate) fn left(now: Duration, longest: Duration) -> Duration {
-    END.try_with(|end| end.saturating_sub(now)).unwrap_or(longest).min(longest)
-}
-
-/// What of a caller's time may be spent waiting.
-fn usable(timeout: Duration) -> Duration {
-    timeout.saturating_sub((timeout / 8).min(WAY_BACK_MAX))
-}
-
-/// Reads the header as the gRPC specification has it: at most eight digits and a unit.
+/// Parses the format in the gRPC specification: at most eight digits and a unit.
 fn parse(header: &str) -> Option<Duration> {
     let unit = header.chars().last()?;
     let digits = header.get(..header.len() - unit.len_utf8())?;
@@ -55,7 +37,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn headers_are_read_as_specified() {
+    fn headers_are_parsed_as_specified() {
         assert_eq!(parse("5S"), Some(Duration::from_secs(5)));
         assert_eq!(parse("250m"), Some(Duration::from_millis(250)));
         assert_eq!(parse("99999999H"), Some(Duration::from_secs(99_999_999 * 3_600)));
@@ -64,15 +46,9 @@ mod tests {
         }
     }
 
-    #[tokio::test]
-    async fn a_call_gives_up_before_its_caller_and_never_waits_longer_than_allowed() {
-        let (now, longest) = (Duration::from_secs(100), Duration::from_secs(30));
-        let asked = |header| within(header, now, async move { left(now, longest) });
-        assert_eq!(asked(None).await, longest);
-        assert_eq!(asked(Some("8S")).await, Duration::from_millis(7_500));
-        assert_eq!(asked(Some("80m")).await, Duration::from_millis(70));
-        assert_eq!(asked(Some("1H")).await, longest);
-        let late = within(Some("8S"), now, async move { left(now * 2, longest) });
-        assert_eq!(late.await, Duration::ZERO);
+    #[test]
+    fn the_node_times_out_before_the_client() {
+        assert_eq!(from_header("8S"), Some(Duration::from_millis(7_500)));
+        assert_eq!(from_header("80m"), Some(Duration::from_millis(70)));
     }
 }

@@ -103,7 +103,7 @@ fn the_command_line_does_what_it_says() {
     fails("user create b@d/name --request-id mine", 1, "request id: mine");
     fails("user get nobody", 1, "NO_SUCH_ENTITY");
     fails("user get nobody", 1, "--consistency strong");
-    fails("user get", 1, "the caller is no user");
+    assert!(ok("user get").contains("arn:aws:iam::000000000001:root"));
     fails("user crate", 64, "create");
     fails("user list --consistency fresh", 64, "expected eventual, strong");
     fails("user list --wait", 64, "it changes nothing");

@@ -240,7 +240,7 @@ async fn questions(table: &mut Table) {
 
 async fn pages(table: &mut Table) {
     let bad = |says| (Code::InvalidArgument, INVALID, false, says);
-    table.sent("a page token of nobody's", page("???"), bad("page")).await;
+    table.sent("a page token of nobody's", page("???"), bad("Invalid Marker")).await;
     let first = setup(
         &table.client,
         &ListPoliciesRequest { scope: "AWS".to_owned(), page_size: 1, ..Default::default() },
@@ -248,14 +248,14 @@ async fn pages(table: &mut Table) {
     .await;
     assert!(!first.next_page_token.is_empty(), "AWS's policies are more than one");
     let others = page(&first.next_page_token);
-    table.sent("a page token of another list", others, bad("page")).await;
+    table.sent("a page token of another list", others, bad("Invalid Marker")).await;
     let first =
         setup(&table.client, &ListUsersRequest { page_size: 1, ..ListUsersRequest::default() })
             .await;
     let mut token = first.next_page_token;
     let last = token.pop().unwrap();
     token.push(if last == 'A' { 'B' } else { 'A' });
-    table.sent("a page token that was changed", page(&token), bad("page")).await;
+    table.sent("a page token that was changed", page(&token), bad("Invalid Marker")).await;
     let many = ListUsersRequest { page_size: 1_001, ..ListUsersRequest::default() };
     table.sent("too large a page", (LIST_USERS, many), bad("1000")).await;
 }
