@@ -199,7 +199,7 @@ async fn live(
 ) -> turmoil::Result {
     let platform: Arc<dyn Platform> = Arc::new(platform);
     loop {
-        match Node::start(config.clone(), Arc::clone(&platform)).await {
+        match Box::pin(Node::start(config.clone(), Arc::clone(&platform))).await {
             Ok(running) => {
                 tokio::select! {
                     biased;

@@ -47,7 +47,7 @@ impl Mistake {
             Self::Key => config.cluster_key.set_file_name("wrong.key"),
         }
         let node = config.node;
-        match Node::start(config, Arc::new(platform)).await {
+        match Box::pin(Node::start(config, Arc::new(platform))).await {
             Ok(_) => alerts.lock().push((node, Alert::Misled)),
             Err(error) => tracing::info!(node, %error, "a mistake was refused"),
         }
