@@ -80,6 +80,8 @@ struct State {
     is_authorized: bool,
     /// True once a command may have reached a Raft log.
     has_proposed: bool,
+    /// See [`Context::skip_visibility_wait`].
+    skips_visibility_wait: bool,
     forward: Option<Target>,
     /// The view and groups of the last read.
     last_read: Option<(ReadView, Vec<GroupId>)>,
@@ -156,6 +158,11 @@ impl Context {
     /// Returns the node's configuration.
     pub fn config(&self) -> &NodeConfig {
         &self.api.cluster.config
+    }
+
+    /// Returns true if the cluster runs in development mode.
+    pub fn is_development(&self) -> bool {
+        Cluster::development(&self.api.cluster.views.load())
     }
 
     /// Returns the node's limits and work queues.
@@ -238,7 +245,9 @@ impl Context {
         let cluster = self.cluster()?;
         cluster.cluster_key.open_secret(owner, sealed).map_err(|error| {
             if error.is_unknown_key() {
-                self.forward_to(cluster.views.load().group_of(account).unwrap_or(GroupId::DIRECTORY))
+                self.forward_to(
+                    cluster.views.load().group_of(account).unwrap_or(GroupId::DIRECTORY),
+                )
             } else {
                 ServiceError::new(Reason::Internal, error.to_string())
             }

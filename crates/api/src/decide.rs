@@ -30,7 +30,7 @@ pub const INLINE_STEPS: u64 = 1_000_000;
 /// Inline work after which the serving thread runs other tasks before it continues.
 const YIELD_STEPS: u64 = INLINE_STEPS / 16;
 /// The work that a request or a whole batch may do in a queue: a few seconds.
-const QUEUED_STEPS: u64 = 2_000_000_000;
+pub(crate) const QUEUED_STEPS: u64 = 2_000_000_000;
 /// Larger batches go to the queue at once.
 const INLINE_BATCH_SIZE: usize = 128;
 

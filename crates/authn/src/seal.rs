@@ -25,6 +25,7 @@ pub struct ClusterKey {
 struct SealingKey {
     id: u32,
     key: LessSafeKey,
+    derivation: hmac::Key,
 }
 
 impl core::fmt::Debug for ClusterKey {
@@ -123,7 +124,9 @@ impl ClusterKey {
             if secrets.iter().any(|known| known.id == id) {
                 return Err(SealError::SealingKeys);
             }
-            secrets.push(SealingKey { id, key: LessSafeKey::new(key) });
+            let derivation =
+                hmac::Key::new(hmac::HMAC_SHA256, &derive(&master, "tidegate derive v1"));
+            secrets.push(SealingKey { id, key: LessSafeKey::new(key), derivation });
         }
         if !(1..=SEALING_KEYS_MAX).contains(&secrets.len()) {
             return Err(SealError::SealingKeys);
@@ -164,6 +167,14 @@ impl ClusterKey {
             (None, Some(newest)) => seal_with(&newest.key, vec![SECRETS], owner, plain, nonce),
             (None, None) => self.seal(owner, plain, nonce),
         }
+    }
+
+    /// Derives 32 secret bytes from `input` with the newest sealing key, which read replicas do not
+    /// hold. Without sealing keys it uses the cluster key, as [`Self::seal_secret`] does.
+    pub fn derive_secret(&self, purpose: &str, input: &[u8]) -> Vec<u8> {
+        let key = self.secrets.first().map_or(&self.mac, |newest| &newest.derivation);
+        let message = [b"derive v1\0", purpose.as_bytes(), b"\0", input].concat();
+        hmac::sign(key, &message).as_ref().to_vec()
     }
 
     /// Opens a secret that was sealed for `owner`, with whichever key.

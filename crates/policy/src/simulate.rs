@@ -71,14 +71,24 @@ pub use request::{
     SimulationSource,
 };
 
+use crate::Budget;
+
 /// Simulates the policies of the input: `SimulateCustomPolicy`.
 ///
 /// # Errors
 /// See [`SimulationError`]; nothing was decided.
 pub fn custom(request: &SimulationRequest) -> Result<SimulationAnswer, SimulationError> {
+    custom_within(request, Budget::UNLIMITED)
+}
+
+/// Like [`custom`], and fails with [`SimulationError::Exhausted`] if `budget` runs out.
+pub fn custom_within(
+    request: &SimulationRequest,
+    budget: Budget<'_>,
+) -> Result<SimulationAnswer, SimulationError> {
     let policies = input::custom(request)?;
     let caller = caller::of(request, None)?;
-    Ok(scene::Scene::new(request, policies, &caller)?.answer())
+    scene::Scene::new(request, policies, &caller)?.answer(budget)
 }
 
 /// Simulates the policies of a principal together with those of the input: `SimulatePrincipalPolicy`.
@@ -92,9 +102,18 @@ pub fn principal(
     request: &SimulationRequest,
     source: &SimulationSource,
 ) -> Result<SimulationAnswer, SimulationError> {
+    principal_within(request, source, Budget::UNLIMITED)
+}
+
+/// Like [`principal`], and fails with [`SimulationError::Exhausted`] if `budget` runs out.
+pub fn principal_within(
+    request: &SimulationRequest,
+    source: &SimulationSource,
+    budget: Budget<'_>,
+) -> Result<SimulationAnswer, SimulationError> {
     let policies = input::principal(request, source)?;
     let caller = caller::of(request, source.principal.as_ref())?;
-    Ok(scene::Scene::new(request, policies, &caller)?.answer())
+    scene::Scene::new(request, policies, &caller)?.answer(budget)
 }
 
 #[cfg(test)]

@@ -11,11 +11,13 @@ use tidegate_model::{
     region::Subject,
 };
 use tidegate_policy::{
-    AccountId, Action, Arn, Context, PolicySet, Principal, Request, UnixMillis, authorize,
+    AccountId, Action, Arn, Context, PolicySet, Principal, Request, UnixMillis, WorkLimit,
+    authorize,
 };
 
 use crate::{
     AssumedRole, Reason, ServiceError, View,
+    authenticate::ENFORCEMENT_STEPS,
     standing::{check_standing, contained, refusal},
     sts::{
         Issued, Order, SESSION_SECONDS_MIN, check_policies, check_session_name, describe,
@@ -176,13 +178,17 @@ pub fn assume_federated(
     if vouched.identity.source_identity.is_some() {
         needed.push("sts:SetSourceIdentity");
     }
+    let limit = WorkLimit::new(ENFORCEMENT_STEPS);
     for action in needed {
         let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
         let question = Request {
             resource_facts: Some(&facts),
+            budget: limit.budget(),
             ..Request::new(&principal, &parsed, &role_arn, &context)
         };
-        if !authorize(&set, &question).is_allowed() {
+        let decision = authorize(&set, &question);
+        limit.budget().check()?;
+        if !decision.is_allowed() {
             return Err(denied(action));
         }
     }

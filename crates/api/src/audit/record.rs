@@ -84,7 +84,9 @@ enum Attribution {
     #[default]
     Unknown,
     /// See [`AuditRecord::unauthenticated`].
-    Unauthenticated { is_bounded: bool },
+    Unauthenticated {
+        is_bounded: bool,
+    },
     Caller(Payer),
 }
 
@@ -303,7 +305,8 @@ impl AuditRecord {
         }
         facts::add_resources(event, None, &draft.response);
         let members = [&draft.request, &draft.response];
-        let other = facts::other_account(operation, event, members, || self.api.audit_log.operator());
+        let other =
+            facts::other_account(operation, event, members, || self.api.audit_log.operator());
         event.shared_with = other.unwrap_or(0);
         if let Some(before) = draft.account.as_ref().filter(|_| succeeds) {
             // A write gets here twice: before the change and after it.
@@ -363,7 +366,11 @@ impl AuditRecord {
         if let Err(error) = &persisted {
             draft.event.fail("ServiceUnavailable", &error.message);
         }
-        log.append(&draft.event, payer, persisted.is_ok() && (must_persist || draft.is_in_log_entry));
+        log.append(
+            &draft.event,
+            payer,
+            persisted.is_ok() && (must_persist || draft.is_in_log_entry),
+        );
         if let Some(operation) = draft.second_operation.filter(|_| failure.is_none()) {
             log.append(&second_event(&draft.event, &operation), payer, true);
         }

@@ -57,8 +57,8 @@ impl Context {
     /// Waits for a view of the caller's account that satisfies the request's consistency option.
     pub(crate) async fn consistent_view(&self) -> Result<ReadView, ServiceError> {
         let (account, consistency) = (self.caller()?.account, self.consistency());
-        let view =
-            ReadView::of_account(&self.api.cluster, &consistency, account, self.remaining()).await?;
+        let view = ReadView::of_account(&self.api.cluster, &consistency, account, self.remaining())
+            .await?;
         self.state.lock().last_read = Some((view.clone(), view.groups_of(account)));
         Ok(view)
     }
@@ -93,6 +93,28 @@ impl Context {
         Ok((view, account))
     }
 
+    /// Like [`Self::read`], for a signed-in user's own profile and sessions. The sign-in session
+    /// takes the place of a permission.
+    pub async fn read_own_sign_in(&self) -> Result<(ReadView, Arc<AccountState>), ServiceError> {
+        let view = self.consistent_view().await?;
+        let (caller, account) = (self.caller()?, self.revalidate(&view)?.state);
+        if caller.state.own_session(&caller.reference, self.now().0).is_none() {
+            return Err(ServiceError::new(Reason::AccessDenied, "the caller is not signed in"));
+        }
+        self.authorized();
+        Ok((view, account))
+    }
+
+    /// Makes [`Self::metadata`] describe `groups` in a view that the handler loaded itself.
+    pub fn note_read(&self, view: &ReadView, groups: &[GroupId]) {
+        self.state.lock().last_read = Some((view.clone(), groups.to_vec()));
+    }
+
+    /// Returns the ARN that stands for an account in permission checks: that of its root user.
+    pub fn account_arn(&self, account: tidegate_policy::AccountId) -> String {
+        tidegate_service::account_arn(&self.api.cluster.views.load(), account)
+    }
+
     /// Returns a view of the caller's account without checking a permission.
     ///
     /// # Errors
@@ -114,6 +136,17 @@ impl Context {
     pub fn authorize(&self, action: &str, resource: &str) -> Result<Authorized, ServiceError> {
         check(self.caller()?, action, resource)?;
         Ok(self.authorized())
+    }
+
+    /// Runs a function of `tidegate_service` that succeeds only if the caller is authorized, for
+    /// checks that [`Self::authorize`] cannot express, such as a role's trust policy.
+    pub(crate) fn authorize_with<T>(
+        &self,
+        check: impl FnOnce() -> Result<T, ServiceError>,
+    ) -> Result<T, ServiceError> {
+        let output = check()?;
+        self.authorized();
+        Ok(output)
     }
 
     /// Like [`Self::authorize`], and requires that the caller is in the operator's account.

@@ -156,6 +156,31 @@ impl Context {
         Ok(CommitResult { account, reply, position: Some(position), idempotency_key })
     }
 
+    /// Commits an already authorized command to `account`, which need not be the caller's, and
+    /// waits until this node serves it. For another account, `caller` comes from [`Self::confirm`].
+    pub async fn commit_to_account(
+        &self,
+        caller: &Caller,
+        account: AccountId,
+        command: Command,
+    ) -> Result<CommitResult, ServiceError> {
+        let idempotency_key = self.next_idempotency_key()?;
+        let envelope = Envelope {
+            request_id: scoped_key(caller, &idempotency_key),
+            account: account.as_u64(),
+            circumstances: encoded_condition_keys(caller),
+            caller: Some(caller.reference.clone()),
+            command: Some(command),
+            ..Envelope::default()
+        };
+        let submitted = self.submit_to_account(account, &envelope).await;
+        let (position, reply) =
+            submitted.map_err(|error| with_client_key(error, &envelope, &idempotency_key))?;
+        self.wait_until_visible().await?;
+        let account = Arc::clone(&caller.state);
+        Ok(CommitResult { account, reply, position: Some(position), idempotency_key })
+    }
+
     /// Submits an envelope to the group of `account`, following the account if it is migrated.
     /// Idempotency records migrate with it, so nothing is applied twice.
     ///
@@ -210,7 +235,8 @@ impl Context {
             return Err(self.forward_to(group));
         }
         let entry = if is_system { envelope.to_bytes() } else { self.audit.log_entry(envelope)? };
-        let proposal = Proposal { entry, is_system, is_idempotent: !envelope.request_id.is_empty() };
+        let proposal =
+            Proposal { entry, is_system, is_idempotent: !envelope.request_id.is_empty() };
         self.state.lock().has_proposed = true;
         let (index, outcome) = cluster.submit(group, &proposal, self.remaining()).await?;
         self.audit.note("position", format_args!("{group}:{index}"));
@@ -224,6 +250,9 @@ impl Context {
     /// makes staleness at this node deliberate.
     pub async fn wait_until_visible(&self) -> Result<(), ServiceError> {
         let cluster = &self.api.cluster;
+        if self.state.lock().skips_visibility_wait {
+            return Ok(());
+        }
         let committed = self.state.lock().committed.clone();
         if cluster.propagation_delay.setting().0 == Model::Settled {
             Box::pin(wait_for_all_nodes(cluster, &committed, self.remaining())).await
@@ -234,12 +263,21 @@ impl Context {
         }
     }
 
+    /// Responds without waiting for the write to become visible here, also if the request is
+    /// forwarded. It is for a command that cuts this node off, which may then never receive it.
+    pub fn skip_visibility_wait(&self) {
+        self.state.lock().skips_visibility_wait = true;
+    }
+
     pub(crate) fn reads_own_writes(&self) -> bool {
         let is_requested = self.state.lock().options.read_your_writes;
         is_requested || !self.api.cluster.propagation_delay.is_active()
     }
 
     pub(crate) async fn wait_for_write(&self, positions: &Clock) -> Result<(), ServiceError> {
+        if self.state.lock().skips_visibility_wait {
+            return Ok(());
+        }
         let waited = wait_for_positions(&self.api.cluster, positions, self.remaining()).await;
         waited.map_err(|mut error| {
             error.message = format!("the change was committed, but {}", error.message);
@@ -283,6 +321,20 @@ impl Context {
     /// effect that does not go through [`Self::submit`], so that the effect is always recorded.
     pub fn run_to_completion(&self) {
         self.state.lock().has_proposed = true;
+    }
+
+    /// Returns true if an earlier attempt of this request could have committed its commands.
+    pub(crate) fn is_retryable(&self) -> bool {
+        let state = self.state.lock();
+        state.retry_key.is_some() || !state.options.idempotency_key.is_empty()
+    }
+
+    /// Like [`Self::next_idempotency_key`], but leaves the key for the next command to use.
+    pub(crate) fn peek_idempotency_key(&self) -> Result<String, ServiceError> {
+        let derived_keys = self.state.lock().derived_keys;
+        let key = self.next_idempotency_key();
+        self.state.lock().derived_keys = derived_keys;
+        key
     }
 
     /// Returns the idempotency key for the request's next command: the client's own, one derived

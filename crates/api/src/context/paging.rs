@@ -29,7 +29,8 @@ impl Context {
             let text = String::from_utf8(mac.read(token).ok()?).ok()?;
             text.strip_prefix(&prefix).map(str::to_owned)
         };
-        let foreign = || invalid("the page token was not made by this operation of this cluster".into());
+        let foreign =
+            || invalid("the page token was not made by this operation of this cluster".into());
         let after = if token.is_empty() { None } else { Some(read_token().ok_or_else(foreign)?) };
         let size = match size {
             0 => PAGE_DEFAULT,

@@ -116,6 +116,7 @@ impl Accesses {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::operation::Kind;
 
     #[test]
     fn a_use_is_written_once_in_a_while_and_only_of_known_services() {
@@ -123,7 +124,8 @@ mod tests {
         let account: tidegate_policy::AccountId = "123456789012".parse().unwrap();
         let ada = Principal::user(account, "/", "ada", "AIDA1");
         let now = UnixMillis(600_000_000);
-        accesses.note_call(&ada, "iam", "CreateUser", now);
+        let operation = Operation::new(Service::Iam, "CreateUser", Kind::Write, &[]);
+        accesses.note_operation(&ada, &operation, now);
         accesses.note(&ada, "s3", now);
         accesses.note(&ada, "no-such-service", now);
         accesses.note(&Principal::anonymous(), "s3", now);
@@ -134,12 +136,5 @@ mod tests {
         let expected = ["root/sts", "AIDA1/iam", "AIDA1/iam:CreateUser", "AIDA1/s3"];
         assert_eq!(keys, expected.map(cell));
         assert_eq!(accesses.take(&view, "eu"), []);
-    }
-
-    #[test]
-    fn a_path_says_service_and_action() {
-        assert_eq!(of_path("/tidegate.iam.v1.IamService/CreateUser"), ("iam", "CreateUser"));
-        let decision = "/tidegate.decision.v1.DecisionService/Authorize";
-        assert_eq!(of_path(decision), ("tidegate", "Authorize"));
     }
 }

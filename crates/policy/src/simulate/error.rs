@@ -1,6 +1,6 @@
 //! Why nothing was simulated.
 
-use crate::{ActionError, PolicyError};
+use crate::{ActionError, Exhausted, PolicyError};
 
 /// Why nothing was simulated. Nothing was decided, and asking again in the same words gives the same error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -8,6 +8,9 @@ pub enum SimulationError {
     /// A list that needs an item, or a text that needs a character.
     #[error("`{0}` must not be empty")]
     Empty(String),
+    /// The simulation exceeded its work limit or was cancelled.
+    #[error(transparent)]
+    Exhausted(#[from] Exhausted),
     /// More than is taken at once.
     #[error("`{name}` has {found}, more than {max}")]
     TooMany {

@@ -9,7 +9,7 @@ use super::{
     scene::{Resource, Scene, Source},
 };
 use crate::{
-    Action, Effect, PolicyType, Request,
+    Action, Budget, Effect, PolicyType, Request,
     decide::weigh,
     document::StatementEffect,
     rules::Rules,
@@ -18,6 +18,9 @@ use crate::{
     truth::Truth,
     voices::{Hearing, Said},
 };
+
+/// The cost of examining one statement, apart from matching its patterns.
+const STEPS_PER_STATEMENT: usize = 20;
 
 /// What was decided, and what was seen on the way.
 pub(super) struct Judged {
@@ -34,9 +37,15 @@ pub(super) struct Judged {
 
 impl Scene<'_> {
     /// Decides, and looks at each statement.
-    pub(super) fn judge(&self, action: &Action, resource: &Resource<'_>) -> Judged {
+    pub(super) fn judge(
+        &self,
+        action: &Action,
+        resource: &Resource<'_>,
+        budget: Budget<'_>,
+    ) -> Judged {
         let mut request = Request::new(&resource.caller, action, resource.name, &self.context);
         request.resource_account = resource.owner;
+        request.budget = budget;
         // Who has no account has no side of its own: only the resource can let it in.
         let abroad = request.crosses_accounts() && resource.caller.account.is_some();
         let set = if abroad { &self.abroad } else { &self.policies };
@@ -49,7 +58,8 @@ impl Scene<'_> {
                 continue;
             }
             for (number, statement) in source.policy.statements().iter().enumerate() {
-                if !statement.covers_action(&request)
+                if !budget.spend(STEPS_PER_STATEMENT)
+                    || !statement.covers_action(&request)
                     || statement.names(&resource.caller, hearing.bounded).is_none()
                 {
                     continue;

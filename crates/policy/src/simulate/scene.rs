@@ -9,7 +9,7 @@ use super::{
     together,
 };
 use crate::{
-    AccountId, Action, Arn, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySet,
+    AccountId, Action, Arn, Budget, CompiledPolicy, Context, PolicyDocument, PolicyKind, PolicySet,
     PolicySource, PolicyType, Principal,
 };
 
@@ -91,18 +91,22 @@ impl<'a> Scene<'a> {
     }
 
     /// Decides on every action of the page.
-    pub(super) fn answer(&self) -> SimulationAnswer {
+    pub(super) fn answer(&self, budget: Budget<'_>) -> Result<SimulationAnswer, SimulationError> {
         let actions = self.actions.get(self.page.start..self.page.end).unwrap_or_default();
         let result = |action: &Action| {
-            let judged = self.resources.iter().map(|r| (r, self.judge(action, r)));
-            together::result(action, judged.collect())
+            let judge = |resource| {
+                let judged = self.judge(action, resource, budget);
+                budget.check().map(|()| (resource, judged))
+            };
+            let judged = self.resources.iter().map(judge).collect::<Result<_, _>>()?;
+            Ok::<_, SimulationError>(together::result(action, judged))
         };
         let marker = self.page.next(self.request.action_names.len());
-        SimulationAnswer {
-            evaluation_results: actions.iter().map(result).collect(),
+        Ok(SimulationAnswer {
+            evaluation_results: actions.iter().map(result).collect::<Result<_, _>>()?,
             is_truncated: marker.is_some(),
             marker,
-        }
+        })
     }
 }
 

@@ -1,7 +1,7 @@
 //! Service-specific credentials.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD_NO_PAD};
-use tidegate_authn::{Mac, Secret, hash_password, payload_hash};
+use tidegate_authn::{Secret, hash_password};
 use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{
     AccountState, Collection, ResourceKind,
@@ -72,7 +72,7 @@ fn with_secret(now: u64, user: &str, r: &Resource, secret: &str) -> Fields {
 /// A generated password and its hash.
 ///
 /// Only the hash is stored, yet a retry must return the password of the attempt that committed. So
-/// the password is derived from the cluster key, the hash's random salt and the request's
+/// the password is derived from the sealing key, the hash's random salt and the request's
 /// idempotency key, which is never stored.
 struct Password {
     idempotency_key: String,
@@ -90,9 +90,8 @@ impl Password {
         idempotency_key: String,
         salt: [u8; 16],
     ) -> Result<Self, ApiError> {
-        let mac = Mac::new(cx.cluster_key(), "service credential v1");
-        let secret =
-            payload_hash(mac.write(&[&salt, idempotency_key.as_bytes()].concat()).as_bytes());
+        let input = [&salt, idempotency_key.as_bytes()].concat();
+        let secret = hex::encode(cx.cluster_key().derive_secret("service credential", &input));
         let password = Secret::new(secret.clone());
         let permit = cx.limits().password_hashes.of(cx.caller()?.account.as_u64()).await;
         let hashed = blocking::run(cx.cluster()?.platform.as_ref(), move || {

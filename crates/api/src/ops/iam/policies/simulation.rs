@@ -3,7 +3,7 @@
 use tidegate_aws_protocol::{Code, Fields, Value};
 use tidegate_model::{AccountState, EntityKind};
 use tidegate_policy::{
-    Arn, PolicySet, UnixMillis,
+    Arn, Budget, PolicySet, UnixMillis, WorkLimit,
     simulate::{
         self, ContextEntry, SimulationAnswer, SimulationError, SimulationRequest, SimulationSource,
         context_keys, principal_context_keys,
@@ -13,6 +13,7 @@ use tidegate_service::{Caller, View, denial_of_contained, general_keys};
 
 use crate::{
     context::{Context, ResourceRef},
+    decide::QUEUED_STEPS,
     error::ApiError,
     ops::iam::support::no_such,
 };
@@ -60,7 +61,14 @@ fn add_global_keys(caller: &Caller, now: UnixMillis, request: &mut SimulationReq
     }
 }
 
-fn output(result: &SimulationAnswer) -> Result<Fields, ApiError> {
+/// Runs a simulation under a work limit that also ends it if the client disconnects.
+fn run(
+    cx: &Context,
+    simulation: impl FnOnce(Budget<'_>) -> Result<SimulationAnswer, SimulationError>,
+) -> Result<Fields, ApiError> {
+    let is_cancelled = || cx.is_cancelled();
+    let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
+    let result = simulation(limit.budget()).map_err(|error| to_api_error(&error))?;
     Ok(Fields::from_json(&serde_json::to_value(result).map_err(ApiError::internal)?))
 }
 
@@ -104,8 +112,7 @@ fn source(
 pub(crate) async fn custom(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
     cx.read(ResourceRef::Account).await?;
     let request = request(input)?;
-    let result = simulate::custom(&request).map_err(|e| to_api_error(&e))?;
-    output(&result)
+    run(cx, |budget| simulate::custom_within(&request, budget))
 }
 
 pub(crate) async fn principal(cx: &Context, input: &Fields) -> Result<Fields, ApiError> {
@@ -114,8 +121,7 @@ pub(crate) async fn principal(cx: &Context, input: &Fields) -> Result<Fields, Ap
     let source = source(cx, &view, &account, &arn)?;
     let mut request = request(input)?;
     add_global_keys(cx.caller()?, cx.now(), &mut request);
-    let result = simulate::principal(&request, &source).map_err(|e| to_api_error(&e))?;
-    output(&result)
+    run(cx, |budget| simulate::principal_within(&request, &source, budget))
 }
 
 fn keys(names: Vec<String>) -> Fields {

@@ -1,0 +1,46 @@
+//! The golden list of all rows, and the rules that every row must satisfy.
+
+use std::{fmt::Write as _, fs, path::Path};
+
+use super::{aws, browser, cloudtrail, rpc};
+use crate::operation::{Flag, Kind, Operation};
+
+/// Returns every row with the name of its table.
+fn rows() -> Vec<(&'static str, Operation)> {
+    let aws = aws::ROUTES.iter().map(|route| ("aws", route.operation));
+    let cloudtrail = cloudtrail::ROUTES.iter().map(|route| ("json", route.operation));
+    let rpc = rpc::ROUTES.iter().map(|(_, route)| ("rpc", route.operation));
+    let browser = browser::OPERATIONS.iter().map(|operation| ("browser", *operation));
+    aws.chain(cloudtrail).chain(rpc).chain(browser).collect()
+}
+
+#[test]
+fn golden_list_of_operations_is_current() {
+    let mut listed = String::new();
+    for (table, Operation { service, name, kind, flags, .. }) in rows() {
+        write!(listed, "{table} {}:{name} {kind:?}", service.name()).unwrap();
+        for flag in flags {
+            write!(listed, " {flag:?}").unwrap();
+        }
+        listed.push('\n');
+    }
+    let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/operations.txt");
+    if std::env::var_os("TIDEGATE_GOLDEN").is_some_and(|value| value == "update") {
+        fs::write(&file, &listed).unwrap();
+    }
+    let golden = fs::read_to_string(&file).unwrap();
+    let changed: Vec<_> = listed.lines().filter(|row| !golden.lines().any(|g| g == *row)).collect();
+    assert!(listed == golden, "rerun with TIDEGATE_GOLDEN=update and review the diff: {changed:?}");
+}
+
+#[test]
+fn flags_are_consistent() {
+    for (_, row) in rows() {
+        let changes_nothing = matches!(row.kind, Kind::Read | Kind::Decision);
+        assert!(changes_nothing || !row.has(Flag::UnsignedPayload), "{row:?}");
+        // Queues are per account, and a stream cannot be buffered for forwarding.
+        assert!(row.queue().is_none() || !row.has(Flag::Unsigned), "{row:?}");
+        assert!(row.kind == Kind::Decision || !row.has(Flag::StreamingInput), "{row:?}");
+        assert!(row.kind == Kind::Session || !row.has(Flag::CrossAccount), "{row:?}");
+    }
+}
