@@ -38,9 +38,6 @@ const INLINE_BATCH_SIZE: usize = 128;
 #[derive(Debug)]
 pub struct DecisionView {
     view: ReadView,
-    /// The Raft groups that the decisions depend on.
-    groups: Vec<GroupId>,
-    reads_other_accounts: bool,
     is_strong: bool,
 }
 
@@ -109,17 +106,11 @@ impl Api {
         let cluster = &self.cluster;
         let deadline = cluster.platform.monotonic() + timeout;
         let mut view = ReadView::of_account(cluster, consistency, caller.account, timeout).await?;
-        let across = groups_across_accounts(&view, caller, requests);
-        if let Some(groups) = &across {
+        if let Some(groups) = groups_across_accounts(&view, caller, requests) {
             let remaining = deadline.saturating_sub(cluster.platform.monotonic());
-            view = Box::pin(ReadView::of_groups(cluster, consistency, groups, remaining)).await?;
+            view = Box::pin(ReadView::of_groups(cluster, consistency, &groups, remaining)).await?;
         }
-        Ok(DecisionView {
-            reads_other_accounts: across.is_some(),
-            groups: across.unwrap_or_else(|| view.groups_of(caller.account)),
-            is_strong: matches!(consistency, Consistency::Strong),
-            view,
-        })
+        Ok(DecisionView { view, is_strong: matches!(consistency, Consistency::Strong) })
     }
 
     /// The second half of [`Self::decide`]. `view` must have been obtained for `requests`, and
@@ -134,12 +125,11 @@ impl Api {
         view: DecisionView,
         requests: Vec<AuthorizationRequest>,
     ) -> Result<Decisions, ServiceError> {
-        let DecisionView { view, groups, reads_other_accounts, is_strong } = view;
+        let DecisionView { view, is_strong } = view;
         self.revalidate_asker(caller, &view)?;
         let mut batch = Batch { view, results: Vec::with_capacity(requests.len()), requests };
         let limit = WorkLimit::new(INLINE_STEPS);
-        // The work on another account's trust policy is not charged to the limit.
-        let is_inline = batch.requests.len() <= INLINE_BATCH_SIZE && !reads_other_accounts;
+        let is_inline = batch.requests.len() <= INLINE_BATCH_SIZE;
         if is_inline {
             self.evaluate(caller, &mut batch, limit.budget())?;
         }
@@ -149,6 +139,10 @@ impl Api {
             tokio::task::yield_now().await;
         }
         let Batch { view, requests, mut results } = batch;
+        let allowed = requests.iter().zip(&results).filter_map(|(request, result)| {
+            result.as_ref().is_ok_and(|answered| answered.decision.is_allowed()).then_some(request)
+        });
+        let groups = reported_groups(&view, caller, allowed);
         let metadata = view.metadata(&self.cluster, &groups)?;
         for (request, result) in requests.iter().zip(&mut results) {
             match result {
@@ -251,12 +245,15 @@ pub async fn explain(
     request: &AuthorizationRequest,
 ) -> Result<Explained, ServiceError> {
     let mut view = cx.view().await?;
-    let requests = core::slice::from_ref(request);
-    if let Some(groups) = groups_across_accounts(&view, cx.caller()?, requests) {
+    if let Some(groups) = groups_across_accounts(&view, cx.caller()?, [request]) {
         view = cx.view_of(&groups).await?;
+        // An error must not report the other account's groups either.
+        cx.note_read(&view, &view.groups_of(cx.caller()?.account));
     }
     let caller = cx.revalidate(&view)?;
     let (answered, explanation) = explain_in(cx, &view, &caller, request)?;
+    let allowed = answered.decision.is_allowed().then_some(request);
+    cx.note_read(&view, &reported_groups(&view, &caller, allowed));
     record::count(cx.cluster()?, &answered);
     Ok(Explained { answered, explanation, view, caller })
 }
@@ -278,15 +275,25 @@ pub fn explain_in(
     explain_question(view, caller, &question, cx.now(), limit.budget())
 }
 
-/// Returns all Raft groups that `requests` depend on, if they read other accounts than the
-/// caller's.
-fn groups_across_accounts(
+/// Returns the Raft groups that a response's token and staleness bound cover. Another account's
+/// groups reveal that it exists and where, so only `allowed` requests contribute them.
+fn reported_groups<'r>(
     view: &View,
     caller: &Caller,
-    requests: &[AuthorizationRequest],
+    allowed: impl IntoIterator<Item = &'r AuthorizationRequest>,
+) -> Vec<GroupId> {
+    groups_across_accounts(view, caller, allowed).unwrap_or_else(|| view.groups_of(caller.account))
+}
+
+/// Returns all Raft groups that `requests` depend on, if they read other accounts than the
+/// caller's.
+fn groups_across_accounts<'r>(
+    view: &View,
+    caller: &Caller,
+    requests: impl IntoIterator<Item = &'r AuthorizationRequest>,
 ) -> Option<Vec<GroupId>> {
     let mut others = requests
-        .iter()
+        .into_iter()
         .filter_map(|request| other_account(view, caller, &request.action, &request.resource))
         .peekable();
     others.peek()?;

@@ -31,7 +31,7 @@ use crate::{
     AccountState, CallerRef, Command, ENTITY_BYTES_MAX, Envelope, GroupState, Key, Need, Outcome,
     Place, REQUEST_ID_BYTES_MAX, Reply, Resolved,
     command::{ReplyBox, caller_kind},
-    needs::{needs, organization},
+    needs::{needs, reauthorize},
     record,
     region::Subject,
     rejection::{Rejection, RejectionKind},
@@ -227,18 +227,7 @@ fn check_needs(
         let message = "Only the cluster itself may do this.";
         return Err(Rejection::new(RejectionKind::AccessDenied, message));
     }
-    let organization = organization(circumstances);
-    for need in needs {
-        need.check_root(resolved)?;
-        let refused =
-            need.refused(resolved, circumstances, organization.as_ref(), |_, _, sentence| {
-                Rejection::new(RejectionKind::AccessDenied, sentence)
-            });
-        if let Some(refused) = refused {
-            return Err(refused.unwrap_or_else(|e| Rejection::invalid(e.to_string())));
-        }
-    }
-    Ok(())
+    reauthorize(needs, resolved, circumstances)
 }
 
 impl GroupState {

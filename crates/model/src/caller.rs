@@ -59,7 +59,9 @@ impl Resolved {
         *self.index.looks.get_or_init(|| self.policies.ask_for_context())
     }
 
-    /// Decides. How often was asked before changes the time that it takes, and nothing else.
+    /// Decides `request`. Earlier calls change the time and the steps that it takes, but not a
+    /// completed decision. `apply` must not use it with a work limit: replicas would count
+    /// differently.
     pub fn authorize(&self, request: &Request<'_>) -> Decision {
         if let Some(composed) = self.index.composed.get() {
             return composed.authorize(request);

@@ -8,15 +8,24 @@ mod changes;
 mod subject;
 
 use tidegate_policy::{
-    Action, Context, Decision, Organization, Principal, PrincipalKind, Request, Value,
+    Action, Budget, Context, Organization, Principal, PrincipalKind, Request, Value, WorkLimit,
+    authorize,
 };
 
-use crate::{AccountState, Command, Rejection, Resolved, record::Tag};
+use crate::{AccountState, Command, Rejection, Resolved, record::Tag, rejection::RejectionKind};
 
 pub use subject::{Collection, Subject};
 
 /// The condition keys by which a call says in which organization the caller's account is.
 const ORGANIZATION: [&str; 2] = ["aws:PrincipalOrgID", "aws:PrincipalOrgPaths"];
+
+/// The work that authorizing one command may do when it is applied: five times the serving node's
+/// limit. Only a caller whose policies changed after that node checked them can reach it.
+///
+/// This limit and the step costs in `tidegate_policy` are part of the state machine's behavior:
+/// replicas that count differently can disagree about a command. Changing either requires a new
+/// apply version.
+const APPLY_STEPS: u64 = 100_000_000;
 
 /// The condition key for a permissions boundary.
 const BOUNDARY: &str = "iam:PermissionsBoundary";
@@ -145,25 +154,6 @@ impl Need {
         Err(Rejection::invalid("Must specify userName when calling with non-User credentials"))
     }
 
-    /// Asks the caller's policies. `None`: they allow it. Otherwise `tell` makes the refusal, given
-    /// the request, the decision and AWS's sentence.
-    ///
-    /// `circumstances`: the condition keys that the serving node knows of the call. `organization`: that
-    /// of the caller's account.
-    pub fn refused<R>(
-        &self,
-        caller: &Resolved,
-        circumstances: &Context,
-        organization: Option<&Organization>,
-        tell: impl FnOnce(&Request<'_>, &Decision, String) -> R,
-    ) -> Option<Result<R, tidegate_policy::ActionError>> {
-        let refusal = |request: &Request<'_>| {
-            let decision = caller.authorize(request);
-            decision.denied_sentence(request).map(|sentence| tell(request, &decision, sentence))
-        };
-        self.with_request(&caller.principal, circumstances, organization, refusal).transpose()
-    }
-
     /// Builds the request that policies are evaluated against, and passes it to `evaluate`.
     /// Enforcement and the decision API both use it, so they see the same condition keys.
     pub fn with_request<R>(
@@ -186,8 +176,46 @@ impl Need {
     }
 }
 
+/// Authorizes a command's `needs` when it is applied, with the request context from the log.
+///
+/// # Errors
+/// `AccessDenied`; `LimitExceeded` after [`APPLY_STEPS`]; those of [`Need::check_root`].
+pub(crate) fn reauthorize(
+    needs: &[Need],
+    caller: &Resolved,
+    context: &Context,
+) -> Result<(), Rejection> {
+    reauthorize_within(needs, caller, context, WorkLimit::new(APPLY_STEPS).budget())
+}
+
+fn reauthorize_within(
+    needs: &[Need],
+    caller: &Resolved,
+    context: &Context,
+    budget: Budget<'_>,
+) -> Result<(), Rejection> {
+    let organization = organization(context);
+    for need in needs {
+        need.check_root(caller)?;
+        let evaluate = |request: &Request<'_>| {
+            // Not `Resolved::authorize`: its step count depends on this node's cache.
+            authorize(&caller.policies, &Request { budget, ..*request }).denied_sentence(request)
+        };
+        let denial = need
+            .with_request(&caller.principal, context, organization.as_ref(), evaluate)
+            .map_err(|error| Rejection::invalid(error.to_string()))?;
+        budget
+            .check()
+            .map_err(|error| Rejection::new(RejectionKind::LimitExceeded, error.to_string()))?;
+        if let Some(message) = denial {
+            return Err(Rejection::new(RejectionKind::AccessDenied, message));
+        }
+    }
+    Ok(())
+}
+
 /// The organization that the circumstances in the log name.
-pub(crate) fn organization(circumstances: &Context) -> Option<Organization> {
+fn organization(circumstances: &Context) -> Option<Organization> {
     let [id, paths] = ORGANIZATION.map(|key| circumstances.get(key)?.as_slice().first());
     Some(Organization::new(id?, paths?))
 }
@@ -202,4 +230,57 @@ pub fn within(circumstances: Context, organization: &Organization) -> Context {
 /// The permissions that a command on this account needs. Empty: only the cluster itself may do it.
 pub fn needs(command: &Command, account: &AccountState) -> Vec<Need> {
     changes::needs(command, account)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use tidegate_policy::{CompiledPolicy, PolicyDocument, PolicyKind, PolicySet, PolicySource};
+
+    use super::*;
+
+    /// Returns a user who may do everything, unless its user agent matches an expensive pattern.
+    fn user() -> Resolved {
+        let pattern = format!("*?{}b", "a".repeat(2_000));
+        let deny = format!(
+            r#""Effect":"Deny","Condition":{{"StringLike":{{"aws:UserAgent":"{pattern}"}}}}"#
+        );
+        let identity = [r#""Effect":"Allow""#, deny.as_str()].map(|rule| {
+            let text = format!(
+                r#"{{"Version":"2012-10-17","Statement":{{{rule},"Action":"*","Resource":"*"}}}}"#
+            );
+            let document = PolicyDocument::parse(&text, PolicyKind::Identity).unwrap();
+            Arc::new(CompiledPolicy::compile(PolicySource::Session(0), &document))
+        });
+        let principal = Principal::user("123456789012".parse().unwrap(), "/", "ada", "AIDA1");
+        Resolved::new(principal, PolicySet { identity: identity.into(), ..PolicySet::default() })
+    }
+
+    fn create_user() -> Need {
+        Need::new("iam:CreateUser", Subject::recorded("arn:aws:iam::123456789012:user/bob"))
+    }
+
+    #[test]
+    fn too_much_work_rejects_the_command() {
+        let context = Context::default().with("aws:UserAgent", "a".repeat(60_000));
+        let rejection = reauthorize(&[create_user()], &user(), &context).unwrap_err();
+        assert_eq!(rejection.kind(), RejectionKind::LimitExceeded);
+    }
+
+    #[test]
+    fn the_step_count_does_not_depend_on_caches() {
+        let (user, context) = (user(), Context::default().with("aws:UserAgent", "curl"));
+        let steps = || {
+            let limit = WorkLimit::new(APPLY_STEPS);
+            reauthorize_within(&[create_user()], &user, &context, limit.budget()).unwrap();
+            limit.spent()
+        };
+        let cold = steps();
+        let action = Action::parse("iam:GetUser").unwrap();
+        for _ in 0..100 {
+            user.authorize(&Request::new(&user.principal, &action, "*", &context));
+        }
+        assert_eq!(steps(), cold);
+    }
 }

@@ -3,6 +3,11 @@
 //! Matching takes time proportional to the size of the policies times the size of the request, and
 //! a tenant chooses both. Evaluation therefore counts its work in steps, each roughly a nanosecond
 //! of CPU time. The count does not depend on a clock, so simulations stay deterministic.
+//!
+//! Step costs are part of the replicated state machine's behavior: it authorizes each command with
+//! [`authorize`](crate::authorize) under a fixed limit. That function's count must depend only on
+//! the policies and the request, never on caches, lazy initialization or the platform, and a change
+//! to it requires a new apply version.
 
 use core::{
     fmt,

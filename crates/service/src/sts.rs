@@ -21,18 +21,18 @@ use tidegate_policy::{
     UnixMillis, WorkLimit, authorize,
 };
 
-use self::trust::{TargetRole, TrustCheck, is_granted, required_actions};
-pub(crate) use self::{
-    assume_root::check_root_target,
-    attributes::attributes,
-    issue::{Order, check_policies, issue},
-};
+use self::trust::{CROSS_ACCOUNT_STEPS, TargetRole, TrustCheck, is_granted, required_actions};
 pub use self::{
     assume_root::{AssumeRoot, assume_root},
     attributes::{check_tags, describe},
     instance::{InstanceCredentials, instance_credentials},
     issue::Issued,
     user::{GetFederationToken, get_federation_token, get_session_token},
+};
+pub(crate) use self::{
+    assume_root::{check_root_target, find_task},
+    attributes::attributes,
+    issue::{Order, check_policies, issue},
 };
 use crate::{
     Caller, Denial, Reason, ServiceError, View, authenticate::ENFORCEMENT_STEPS, check_standing,
@@ -107,10 +107,11 @@ fn principal_with_mfa(caller: &Caller, mfa_at: Option<u64>, now: UnixMillis) -> 
 fn enforce(
     trust: &TrustCheck<'_>,
     action: &str,
+    steps: u64,
     checks: Option<&crate::CheckLog>,
 ) -> Result<(), ServiceError> {
     let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
-    let limit = WorkLimit::new(ENFORCEMENT_STEPS);
+    let limit = WorkLimit::new(steps);
     let request = trust.request(&parsed, limit.budget());
     let decision = authorize(&trust.policies, &request);
     limit.budget().check()?;
@@ -216,9 +217,10 @@ pub fn assume_role(
     let organization = caller.organization.clone();
     let trust = target.check(&principal, &caller.resolved.policies, context, organization);
     let is_own = account == caller.account;
+    let steps = if is_own { ENFORCEMENT_STEPS } else { u64::from(CROSS_ACCOUNT_STEPS) };
     for action in required_actions(&attributes) {
         // The caller's audit record reveals nothing about another account's trust policy.
-        enforce(&trust, action, caller.checks.as_ref().filter(|_| is_own))
+        enforce(&trust, action, steps, caller.checks.as_ref().filter(|_| is_own))
             .map_err(|error| if is_own { error } else { unexplained(caller, request, action) })?;
     }
     let seconds = seconds(caller, request.duration_seconds, role)?;

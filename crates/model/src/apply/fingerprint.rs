@@ -74,7 +74,8 @@ fn clear_resource(command: &mut ChangeResource) {
         Some(Body::ServiceCredential(credential)) => {
             credential.hash.clear();
             credential.user_name.clear();
-            credential.expires = 0;
+            // The time comes from the clock, but the client chose whether there is one.
+            credential.expires = u64::from(credential.expires != 0);
         }
         _ => {}
     }
@@ -111,6 +112,16 @@ mod tests {
         let report =
             |job| cleared(Change::Create, job, &Body::AccessReport(AccessReport::default()));
         assert_eq!(report("1"), report("2"));
+    }
+
+    #[test]
+    fn only_the_presence_of_a_service_credentials_expiry_counts() {
+        let credential = |expires| {
+            let credential = ServiceCredential { expires, ..ServiceCredential::default() };
+            cleared(Change::Create, "ada/1", &Body::ServiceCredential(credential))
+        };
+        assert_eq!(credential(1_000), credential(2_000));
+        assert_ne!(credential(1_000), credential(0));
     }
 
     #[test]

@@ -538,3 +538,24 @@ fn a_borrowed_unique_id_assumes_no_role() {
         assert_eq!(assumed.is_ok(), is_assumed);
     }
 }
+
+#[test]
+fn a_decision_on_assume_root_checks_the_task_and_the_targets_quarantine() {
+    let mut rig = Rig::new();
+    let features = tidegate_model::record::Features { root_credentials: true, root_sessions: true };
+    rig.directory(&Key::Features, &features);
+    let resource = "arn:aws:iam::123456789012:root";
+    let allows = |rig: &Rig, task: &str| {
+        let policy = format!("arn:aws:iam::aws:policy/root-task/{task}");
+        let context = Context::default().with("sts:TaskPolicyArn", policy);
+        let question =
+            Question { principal: "", shown: None, action: "sts:AssumeRoot", resource, context };
+        let (operator, budget) = (rig.caller(OPERATOR, ""), tidegate_policy::Budget::UNLIMITED);
+        let answered = decide(&rig.view, &operator, Insight::Reasons, &question, NOW, budget);
+        answered.unwrap().decision.is_allowed()
+    };
+    assert!(allows(&rig, "IAMAuditRootUserCredentials"));
+    assert!(!allows(&rig, "Unknown"));
+    rig.contain(arn(resource));
+    assert!(!allows(&rig, "IAMAuditRootUserCredentials"));
+}

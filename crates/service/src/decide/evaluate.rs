@@ -17,7 +17,10 @@ use tidegate_policy::{
 use crate::{
     Caller, Reason, ServiceError, View, check_session,
     contain::is_operator,
-    sts::{check_root_target, trust::TRUST_ACTIONS},
+    sts::{
+        check_root_target, find_task,
+        trust::{ASSUME_ROLE, TRUST_ACTIONS},
+    },
 };
 
 /// The IAM actions that other principals can perform on the root user's ARN. All others manage its
@@ -88,11 +91,19 @@ pub(super) fn implicit_deny(policy_type: Option<PolicyType>) -> Decision {
 /// Returns the canonical name of `action` if a trust policy decides it on `resource`.
 fn trust_action(action: &str, resource: &str) -> Option<&'static str> {
     let action = TRUST_ACTIONS.into_iter().find(|listed| listed.eq_ignore_ascii_case(action));
-    action.filter(|_| resource != "*")
+    // `GetFederationToken` checks `sts:TagSession` too, against the caller's own policies alone.
+    // `sts:AssumeRole` on anything but a role is denied like a missing role.
+    action.filter(|&action| is_role_arn(resource) || (action == ASSUME_ROLE && resource != "*"))
+}
+
+fn is_role_arn(resource: &str) -> bool {
+    let mut fields = resource.splitn(6, ':');
+    let (service, name) = (fields.nth(2), fields.nth(2));
+    service == Some("iam") && name.is_some_and(|name| name.starts_with("role/"))
 }
 
 /// Returns the account, other than the caller's, whose state a decision about `action` on
-/// `resource` reads. The decision's consistency token must cover that account too.
+/// `resource` reads. The decision's view must be recent enough for that account too.
 pub fn other_account(
     view: &View,
     caller: &Caller,
@@ -100,7 +111,8 @@ pub fn other_account(
     resource: &str,
 ) -> Option<AccountId> {
     let is_operator_action = || {
-        action.split_once(':').is_some_and(|(service, _)| service.eq_ignore_ascii_case("tidegate"))
+        let service = action.split_once(':').map_or("", |(service, _)| service);
+        (service.eq_ignore_ascii_case("tidegate") || action.eq_ignore_ascii_case("sts:AssumeRoot"))
             && is_operator(view, caller)
     };
     if trust_action(action, resource).is_none() && !is_operator_action() {
@@ -209,11 +221,16 @@ impl Evaluation<'_> {
         let target = AccountId::in_arn(self.resource).filter(|_| verdict.decision.is_allowed());
         let Some(target) = target else { return Ok(verdict) };
         let policy = first_value(self.context, "sts:TaskPolicyArn");
-        let task = policy.rsplit('/').next().unwrap_or_default();
-        let principal = &self.subject.principal;
-        let member =
-            check_root_target(self.view, self.caller, principal, target, self.resource, task);
-        Ok(verdict.require(member.map(drop)).require(self.check_credentials("sts", "AssumeRoot")))
+        let Self { view, caller, subject, resource, now, .. } = *self;
+        let task = if policy.is_empty() {
+            Ok(String::new())
+        } else {
+            find_task(caller, policy).map(|(name, _)| name)
+        };
+        let rule = task.and_then(|task| {
+            check_root_target(view, caller, &subject.principal, target, resource, &task, now)
+        });
+        Ok(verdict.require(rule).require(self.check_credentials("sts", "AssumeRoot")))
     }
 
     fn on_external_resource(&self) -> Result<Verdict, ServiceError> {

@@ -13,10 +13,11 @@ use tidegate_policy::{
 use super::evaluate::{Evaluation, Verdict, first_value, implicit_deny};
 use crate::{
     Reason, ServiceError,
-    authenticate::ENFORCEMENT_STEPS,
     sts::{
         attributes, check_not_root, describe,
-        trust::{ASSUME_ROLE, TargetRole, TrustCheck, is_granted, required_actions},
+        trust::{
+            ASSUME_ROLE, CROSS_ACCOUNT_STEPS, TargetRole, TrustCheck, is_granted, required_actions,
+        },
     },
 };
 
@@ -51,6 +52,11 @@ impl Evaluation<'_> {
         };
         if !actions.contains(&action) {
             actions.push(action);
+        }
+        if !is_own {
+            // The worst case is charged in advance, which also polls for cancellation.
+            self.budget.spend(actions.len() * CROSS_ACCOUNT_STEPS as usize);
+            self.budget.check()?;
         }
         let target = TargetRole::find(self.view, self.caller.account, &principal, self.resource)?;
         let trust = target.as_ref().map(|target| {
@@ -174,14 +180,14 @@ impl Evaluation<'_> {
 
 /// Returns the first of `actions` that is denied; the first of all if there is no role.
 ///
-/// As in `AssumeRole`, each action has its own work limit, and exceeding it denies. Charging the
-/// request's budget instead would reveal whether the role exists.
+/// As in `AssumeRole`, each action has its own work limit, and exceeding it denies. Charging the actual
+/// work to the request's budget would reveal whether the role exists.
 fn first_denied_in_private(
     trust: Option<&TrustCheck<'_>>,
     actions: &[&'static str],
 ) -> Result<Option<&'static str>, ServiceError> {
     for &name in actions {
-        let (action, limit) = (parse(name)?, WorkLimit::new(ENFORCEMENT_STEPS));
+        let (action, limit) = (parse(name)?, WorkLimit::new(u64::from(CROSS_ACCOUNT_STEPS)));
         let grants = |trust: &TrustCheck<'_>| {
             is_granted(&authorize(&trust.policies, &trust.request(&action, limit.budget())))
         };

@@ -87,23 +87,30 @@ fn member<'v>(
     if enabled { Ok(member) } else { Err("the feature of the task is not enabled".to_owned()) }
 }
 
-/// Returns the member account if `principal`, of the caller's account, can assume its root user
-/// `arn` for `task`, provided that its policies allow it.
-pub(crate) fn check_root_target<'v>(
-    view: &'v View,
+/// Checks that `principal`, of the caller's account, can assume the root user `arn` of `target` for
+/// `task`, provided that its policies allow it.
+///
+/// # Errors
+/// `AccessDenied`; `Quarantined` if the root user or its account is quarantined.
+pub(crate) fn check_root_target(
+    view: &View,
     caller: &Caller,
     principal: &tidegate_policy::Principal,
     target: AccountId,
     arn: &str,
     task: &str,
-) -> Result<&'v Arc<AccountState>, ServiceError> {
-    member(view, caller, target, task).map_err(|why| {
+    now: UnixMillis,
+) -> Result<(), ServiceError> {
+    let member = member(view, caller, target, task).map_err(|why| {
         let who = &principal.arn;
         let message = format!(
             "User: {who} is not authorized to perform: sts:AssumeRoot on resource: {arn} because {why}"
         );
         ServiceError::new(Reason::AccessDenied, message)
-    })
+    })?;
+    let root =
+        Subject { account: target.as_u64(), root: true, entity: "", access_key: "", lineage: &[] };
+    contained(view, member, &root, now).map_or(Ok(()), |found| Err(refusal(found)))
 }
 
 /// Refuses unless the caller's own policies let it be the root user of the target.
@@ -126,8 +133,11 @@ fn check_allowed(caller: &Caller, request: &AssumeRoot, arn: &str) -> Result<(),
     }
 }
 
-/// The policy of a task, and its name. `arn` is that of the caller's partition.
-fn task(caller: &Caller, arn: &str) -> Result<(String, &'static ManagedPolicy), ServiceError> {
+/// Returns the name and policy of a root task. `arn` is in the caller's partition.
+pub(crate) fn find_task(
+    caller: &Caller,
+    arn: &str,
+) -> Result<(String, &'static ManagedPolicy), ServiceError> {
     let known = caller.state.aws_managed(arn);
     let found = known.and_then(|known| {
         let name = known.strip_prefix(TASKS).filter(|t| !t.is_empty())?.to_owned();
@@ -153,7 +163,7 @@ pub fn assume_root(
         Ok(target) => target.root_arn(),
         Err(_) => format!("arn:{}:iam::{}:root", caller.state.partition(), request.target),
     };
-    let (task, policy) = task(caller, &request.task_policy)?;
+    let (task, policy) = find_task(caller, &request.task_policy)?;
     let seconds =
         if request.duration_seconds == 0 { SECONDS_MAX } else { request.duration_seconds };
     if seconds > SECONDS_MAX {
@@ -164,19 +174,8 @@ pub fn assume_root(
     check_standing(view, &caller.state, &caller.reference, &caller.resolved, now)?;
     // Before anybody learns which accounts there are.
     check_allowed(caller, request, &arn)?;
-    let member =
-        check_root_target(view, caller, &caller.resolved.principal, request.target, &arn, &task)?;
+    check_root_target(view, caller, &caller.resolved.principal, request.target, &arn, &task, now)?;
     let own = Subject::caller(&caller.reference, &caller.resolved);
-    let root = Subject {
-        account: request.target.as_u64(),
-        root: true,
-        entity: "",
-        access_key: "",
-        lineage: &[],
-    };
-    if let Some(quarantine) = contained(view, member, &root, now) {
-        return Err(refusal(quarantine));
-    }
     let order = Order {
         federation: None,
         kind: SessionKind::Role,

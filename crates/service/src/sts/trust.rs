@@ -24,6 +24,12 @@ const SET_SOURCE_IDENTITY: &str = "sts:SetSourceIdentity";
 /// The actions that `AssumeRole` evaluates against a trust policy.
 pub(crate) const TRUST_ACTIONS: [&str; 3] = [ASSUME_ROLE, TAG_SESSION, SET_SOURCE_IDENTITY];
 
+/// The work that one action on another account's role may take, in `AssumeRole` and in decisions.
+///
+/// A decision is charged all of it, because the actual cost would reveal the role. It is small
+/// enough that a full batch with all of [`TRUST_ACTIONS`] fits into the batch's limit.
+pub(crate) const CROSS_ACCOUNT_STEPS: u32 = 500_000;
+
 /// Returns the actions that creating a session with `attributes` requires, in the order in which
 /// they are checked. Inherited attributes count: each role in a chain must accept them.
 pub(crate) fn required_actions(attributes: &SessionAttributes) -> Vec<&'static str> {

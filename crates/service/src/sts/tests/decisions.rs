@@ -292,3 +292,42 @@ fn too_much_work_is_an_error_and_not_a_decision() {
     let enforced = check(&Caller { context: long, ..caller }, action, "*");
     assert_eq!(enforced.unwrap_err().reason, Reason::LimitExceeded);
 }
+
+#[test]
+fn a_role_of_another_account_costs_the_same_whatever_its_trust_policy() {
+    let (mut rig, _) = cluster_with_roles();
+    let condition = format!(
+        r#","Condition":{{"StringNotLike":{{"sts:ExternalId":"*?{}b"}}}}"#,
+        "a".repeat(600)
+    );
+    let slow = rig.add_role(OTHER, "slow", trusts("123456789012", r#""sts:*""#, &condition));
+    let (hal, external_id) = (rig.user("hal"), "a".repeat(1_200));
+    let decide_within = |name: &str, limit: &WorkLimit<'_>| {
+        let resource = &format!("arn:aws:iam::{OTHER}:role/{name}");
+        let (action, context) = ("sts:AssumeRole", context(&[("sts:ExternalId", &external_id)]));
+        let question = Question { principal: "", shown: None, action, resource, context };
+        decide(&rig.view, &hal, Insight::Reasons, &question, NOW, limit.budget())
+    };
+    let [prod, costly, missing] = ["prod", "slow", "none"].map(|name| {
+        let limit = WorkLimit::new(u64::MAX);
+        assert!(!decide_within(name, &limit).unwrap().decision.is_allowed(), "{name}");
+        limit.spent()
+    });
+    assert_eq!((prod, costly), (missing, missing));
+    assert!(missing >= u64::from(CROSS_ACCOUNT_STEPS));
+    let cancelled = WorkLimit::cancellable(u64::MAX, &|| true);
+    assert!((0..3).any(|_| decide_within("open", &cancelled).is_err()));
+    // `AssumeRole` has the same limit.
+    let request = AssumeRole { role_arn: slow, external_id: external_id.clone(), ..worker() };
+    assert_eq!(why(rig.assume(&hal, &request)), Reason::AccessDenied);
+    assert!(rig.assume(&hal, &AssumeRole { external_id: "short".into(), ..request }).is_ok());
+}
+
+#[test]
+fn tagging_a_federated_user_needs_no_trust_policy() {
+    let (rig, _) = cluster_with_roles();
+    let bob = "arn:aws:sts::123456789012:federated-user/bob";
+    assert!(rig.allows(&rig.ada(), "sts:TagSession", bob, context(&[])));
+    assert!(!rig.allows(&rig.user("hal"), "sts:TagSession", bob, context(&[])));
+    assert!(!rig.allows(&rig.ada(), "sts:AssumeRole", bob, context(&[])));
+}
