@@ -180,8 +180,8 @@ impl Evaluation<'_> {
 
 /// Returns the first of `actions` that is denied; the first of all if there is no role.
 ///
-/// As in `AssumeRole`, each action has its own work limit, and exceeding it denies. Charging the actual
-/// work to the request's budget would reveal whether the role exists.
+/// As in `AssumeRole`, each action has its own work limit, and exceeding it denies. Charging the
+/// actual work to the request's budget would reveal whether the role exists.
 fn first_denied_in_private(
     trust: Option<&TrustCheck<'_>>,
     actions: &[&'static str],
