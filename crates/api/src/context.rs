@@ -83,6 +83,8 @@ struct State {
     /// See [`Context::skip_visibility_wait`].
     skips_visibility_wait: bool,
     forward: Option<Target>,
+    /// True once the view of the caller's account has satisfied the consistency option.
+    has_waited: bool,
     /// The view and groups of the last read.
     last_read: Option<(ReadView, Vec<GroupId>)>,
     /// The positions of all commits.

@@ -4,6 +4,7 @@
 //! declares how it is authenticated, scheduled and audited.
 
 use tidegate_audit::PermissionChange;
+use tidegate_policy::catalogue::{self, AccessLevel};
 
 /// The service that an operation's audit records are attributed to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -129,12 +130,13 @@ impl Operation {
 
     /// Returns a placeholder for an operation that is not in the registry. The request is still
     /// authenticated and audited before its codec rejects it.
-    pub const fn unsupported(service: Service, name: Option<&'static str>) -> Self {
-        let name = match name {
-            Some(name) => name,
-            None => "UnknownOperation",
+    pub fn unsupported(service: Service, name: Option<&'static str>) -> Self {
+        let action = name.and_then(|name| catalogue::action(&format!("{}:{name}", service.name())));
+        let kind = match action.map(|action| action.access_level) {
+            Some(AccessLevel::List | AccessLevel::Read) => Kind::Read,
+            _ => Kind::Write,
         };
-        Self::new(service, name, Kind::Write, &[])
+        Self::new(service, name.unwrap_or("UnknownOperation"), kind, &[])
     }
 
     /// Returns true if the row has `flag`.

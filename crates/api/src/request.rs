@@ -1,6 +1,7 @@
 //! A request as a front end hands it to the pipeline.
 
 use std::{
+    any::Any,
     net::{IpAddr, Ipv4Addr},
     sync::Arc,
     time::Duration,
@@ -41,6 +42,8 @@ pub struct Source {
     pub tls: Arc<str>,
     /// The connection's slot in the listener's limit.
     pub connection: Option<Arc<Slot>>,
+    /// The listener's permits for this request, which it keeps even if its client disconnects.
+    pub permits: Option<Arc<dyn Any + Send + Sync>>,
     /// Set if another node forwarded the request.
     pub forwarded: Option<Forwarded>,
 }
@@ -61,6 +64,7 @@ impl Source {
             address: peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.address),
             tls: peer.map(|peer| Arc::clone(&peer.tls)).unwrap_or_default(),
             connection: peer.and_then(|peer| peer.place.clone()),
+            permits: None,
             forwarded: None,
         }
     }

@@ -185,7 +185,9 @@ pub async fn run(log: Arc<AuditLog>, writer: Writer) {
             Ok(())
         });
         if let Err(error) = pass.await {
-            tracing::warn!(%error, "the writer of the audit trail was interrupted");
+            // Only a panic gets here. Returning reports it to the supervisor.
+            tracing::error!(%error, "the audit log writer failed");
+            return;
         }
     }
 }

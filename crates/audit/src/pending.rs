@@ -23,6 +23,8 @@ crate::messages! {
         error_code: String = (string, tag = "4");
         /// Its message.
         error_message: String = (string, tag = "5");
+        /// True if the command only repeated an earlier one, and changed nothing.
+        is_replay: bool = (bool, tag = "6");
     }
     /// A row of the store.
     PendingRow {
@@ -105,6 +107,9 @@ impl Pending {
         }
         event.note("position", &self.place);
         event.note("calledNode", format!("n{}", self.node));
+        if self.is_replay {
+            event.note("replayed", "true");
+        }
         if !self.error_code.is_empty() {
             event.id = event.derived_id(b"refused");
             event.fail(&self.error_code, &self.error_message);

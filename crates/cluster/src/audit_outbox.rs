@@ -74,6 +74,7 @@ impl ChangeEvents {
             refusal.code.row().0.clone_into(&mut pending.error_code);
             pending.error_message = tidegate_audit::cut(&refusal.message);
         }
+        pending.is_replay = outcome.is_replay;
         pending.place = format!("{group}:{index}");
         self.last_position.clone_from(&pending.place);
         self.rows.push(pending);
@@ -113,7 +114,7 @@ mod tests {
         let event = Event { id: vec![7; 16].into(), name: "a".to_owned(), ..Event::default() };
         let audit = Pending::to_entry(&event, 2, ENTRY_MAX).unwrap();
         let rejection = Rejection::new(RejectionKind::AccountElsewhere, "migrating");
-        let migrating = Outcome { result: Some(OutcomeResult::Rejection(rejection)) };
+        let migrating = Outcome::new(Err(rejection));
         changes.add(GroupId(1), 2, &Envelope { audit, ..Envelope::default() }, &migrating);
         changes.write(&mut batch, 1);
         assert!(batch.is_empty());
@@ -123,7 +124,7 @@ mod tests {
     fn a_failed_sign_in_attempt_is_not_a_success() {
         let fails = |command, is_done| {
             let reply = ReplyBox { reply: Some(Reply::Done(is_done)), revision: 1 };
-            let outcome = Outcome { result: Some(OutcomeResult::Reply(reply)) };
+            let outcome = Outcome::new(Ok(reply));
             failure(&Envelope { command, ..Envelope::default() }, &outcome).is_some()
         };
         let sign_in = || Some(Command::SignIn(Box::default()));

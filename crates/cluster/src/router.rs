@@ -125,8 +125,10 @@ impl Cluster {
                 match self.propose_at(node, group, entry, left.min(ATTEMPT_TIMEOUT)).await {
                     Ok((index, outcome)) => {
                         self.leaders.write().insert(group, node);
-                        let outcome = Outcome::decode(outcome)
+                        let mut outcome = Outcome::decode(outcome)
                             .map_err(|e| ServiceError::new(Reason::Internal, e.to_string()))?;
+                        // The earlier attempt was part of this call, so the change is its own.
+                        outcome.is_replay &= !in_doubt;
                         return Ok((index, outcome));
                     }
                     Err(ProposeFailure::NotLeader(leader)) => {

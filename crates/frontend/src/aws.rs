@@ -49,14 +49,14 @@ pub async fn serve(
     let permits = Arc::new(Semaphore::new(frontend.api.cluster.config.limits.calls_max));
     let handler: http_server::Handler = Arc::new(move |request, peer| {
         let (api, permits) = (Arc::clone(&frontend.api), Arc::clone(&permits));
-        Box::pin(async move { receive(&api, &permits, request, &peer).await })
+        Box::pin(async move { receive(&api, permits, request, &peer).await })
     });
     http_server::serve(handler, incoming, stop).await;
 }
 
 async fn receive(
     api: &Arc<Api>,
-    permits: &Semaphore,
+    permits: Arc<Semaphore>,
     request: Request<Incoming>,
     peer: &PeerIdentity,
 ) -> HttpResponse {
@@ -68,8 +68,12 @@ async fn receive(
         return preflight();
     }
     let body = pipeline::read_aws_body(api, &parts, body, peer.address).await;
-    match body.and_then(|body| Ok((body, permits.try_acquire().or(Err(ApiError::throttled()))?))) {
-        Ok((body, _permit)) => handle(api, parts, body, Source::direct(Some(peer)), None).await,
+    let permit = || permits.try_acquire_owned().map_err(|_| ApiError::throttled());
+    match body.and_then(|body| Ok((body, permit()?))) {
+        Ok((body, permit)) => {
+            let source = Source { permits: Some(Arc::new(permit)), ..Source::direct(Some(peer)) };
+            handle(api, parts, body, source, None).await
+        }
         Err(error) => {
             pipeline::count_error(api, Protocol::Aws, &error);
             let request_id = new_request_id(api);

@@ -361,6 +361,8 @@ commands! {
     Outcome {
         /// One of the two.
         result: Option<OutcomeResult> = (oneof = "OutcomeResult", tags = "1, 2");
+        /// True if this is the stored outcome of an earlier command with the same request id.
+        is_replay: bool = (bool, tag = "3");
     }
     /// What a command gives back.
     ReplyBox {

@@ -84,7 +84,10 @@ impl Requests {
         let name: Name = (envelope.account, envelope.request_id.as_str().into());
         let remembered = self.known.get(&name)?;
         if remembered.fingerprint == fingerprint(envelope) {
-            return remembered.outcome.clone();
+            return remembered
+                .outcome
+                .clone()
+                .map(|outcome| Outcome { is_replay: true, ..outcome });
         }
         let message = format!(
             "The request id `{}` was used before with another request.",

@@ -32,7 +32,7 @@ use tidegate_service::{Caller, CheckLog, Reason, ServiceError};
 use super::facts::{self, Named};
 use crate::{
     error::ApiError,
-    operation::{Kind, Operation},
+    operation::{Flag, Kind, Operation},
     request::{RequestHead, claimed_access_key, header},
     state::Api,
 };
@@ -458,7 +458,9 @@ fn new_event(api: &Api, head: &RequestHead) -> Event {
     let bytes = |name| parts.headers.get(name).map(HeaderValue::as_bytes).unwrap_or_default();
     let forwarded = source.forwarded.as_ref();
     let arrival = forwarded.and_then(|forwarded| forwarded.arrival.as_ref());
-    let id = match (arrival.map(|arrival| &arrival.event_id[..]), bytes(AUTHORIZATION)) {
+    // An unsigned operation's `Authorization` header is never verified.
+    let signature = if operation.has(Flag::Unsigned) { &[] } else { bytes(AUTHORIZATION) };
+    let id = match (arrival.map(|arrival| &arrival.event_id[..]), signature) {
         (None | Some([]), _) | (_, []) => random_id(api.cluster.platform.as_ref()).to_vec(),
         // Every voter derives the same id, and the forwarding node cannot choose that of another
         // request.

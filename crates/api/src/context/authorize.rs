@@ -56,10 +56,17 @@ impl Context {
 
     /// Waits for a view of the caller's account that satisfies the request's consistency option.
     pub(crate) async fn consistent_view(&self) -> Result<ReadView, ServiceError> {
-        let (account, consistency) = (self.caller()?.account, self.consistency());
+        let account = self.caller()?.account;
+        let consistency = match self.consistency() {
+            // Views never go back, so one confirmation is enough for the whole request.
+            Consistency::Strong if self.state.lock().has_waited => Consistency::Eventual,
+            other => other,
+        };
         let view = ReadView::of_account(&self.api.cluster, &consistency, account, self.remaining())
             .await?;
-        self.state.lock().last_read = Some((view.clone(), view.groups_of(account)));
+        let mut state = self.state.lock();
+        state.has_waited = true;
+        state.last_read = Some((view.clone(), view.groups_of(account)));
         Ok(view)
     }
 

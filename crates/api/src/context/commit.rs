@@ -240,6 +240,9 @@ impl Context {
         self.state.lock().has_proposed = true;
         let (index, outcome) = cluster.submit(group, &proposal, self.remaining()).await?;
         self.audit.note("position", format_args!("{group}:{index}"));
+        if outcome.is_replay {
+            self.audit.note("replayed", true);
+        }
         let reply = outcome.into_result()?;
         self.audit.note("revision", reply.revision);
         self.state.lock().committed.advance(cluster.origin(group), index);

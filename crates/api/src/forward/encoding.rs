@@ -77,6 +77,7 @@ pub fn decode_request(request: CarriedCall, region: String) -> Option<ForwardedR
         address: request.source.parse().unwrap_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED)),
         tls: "".into(),
         connection: None,
+        permits: None,
         forwarded: Some(Forwarded { region, arrival: request.arrival }),
     };
     Some(ForwardedRequest { protocol, parts, body: request.body, source })

@@ -68,8 +68,8 @@ impl QueryCodec {
         let request = form.and_then(|form| Ok((Asked::read(&form, Some(service))?, form)));
         let name = request.as_ref().ok().map(|(asked, _)| asked.operation.name.as_str());
         let route = unsigned.or_else(|| aws::find(service.into(), name?));
-        let operation =
-            route.map_or(Operation::unsupported(service.into(), name), |route| route.operation);
+        let operation = route
+            .map_or_else(|| Operation::unsupported(service.into(), name), |route| route.operation);
         let format = Format { service: Some(service), accepts_json: accepts_json(&parts.headers) };
         (operation, Self { request, route, format })
     }

@@ -9,10 +9,10 @@ use tidegate_api::{
     forward::{ForwardedRequest, decode_request, encode_response, signing_keys},
     request::{Protocol, RequestHead},
 };
-use tidegate_net::fair_limiter::{FairLimiter, Permit};
+use tidegate_net::fair_limiter::FairLimiter;
 use tidegate_proto::peer::v1::{CarriedCall, CarryResponse, DayKey};
 use tidegate_replica::NodeId;
-use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::sync::Semaphore;
 use tonic::{Status, body::Body};
 
 use crate::{aws, grpc, sign_in, state::Frontend};
@@ -21,7 +21,7 @@ use crate::{aws, grpc, sign_in, state::Frontend};
 #[derive(Debug)]
 pub(super) struct ForwardedRequests {
     frontend: Arc<Frontend>,
-    total: Semaphore,
+    total: Arc<Semaphore>,
     per_peer: Arc<FairLimiter>,
 }
 
@@ -30,7 +30,7 @@ impl ForwardedRequests {
         let limit = frontend.api.cluster.config.limits.calls_max;
         Self {
             frontend,
-            total: Semaphore::new(limit),
+            total: Arc::new(Semaphore::new(limit)),
             per_peer: FairLimiter::new(limit.div_ceil(2)),
         }
     }
@@ -39,18 +39,20 @@ impl ForwardedRequests {
         &self,
         peer: NodeId,
         request: Option<CarriedCall>,
-    ) -> Result<(ForwardedRequest, (Permit, SemaphorePermit<'_>)), Status> {
-        let permits = self.per_peer.take(peer.0).zip(self.total.try_acquire().ok());
-        let permits = permits
-            .ok_or_else(|| Status::resource_exhausted("too many forwarded requests in progress"))?;
+    ) -> Result<ForwardedRequest, Status> {
+        let total = Arc::clone(&self.total).try_acquire_owned().ok();
+        let permits =
+            self.per_peer.take(peer.0).zip(total).ok_or_else(|| {
+                Status::resource_exhausted("too many forwarded requests in progress")
+            })?;
         let (cluster, view) = (&self.frontend.api.cluster, self.frontend.api.cluster.views.load());
         let region = view.directory.node(peer.0).map(|node| node.region.clone());
         let region = region.unwrap_or_else(|| cluster.region.to_string());
-        let request = request.and_then(|request| decode_request(request, region));
-        Ok((
-            request.ok_or_else(|| Status::invalid_argument("malformed forwarded request"))?,
-            permits,
-        ))
+        let mut request = request
+            .and_then(|request| decode_request(request, region))
+            .ok_or_else(|| Status::invalid_argument("malformed forwarded request"))?;
+        request.source.permits = Some(Arc::new(permits));
+        Ok(request)
     }
 
     /// Runs a request through its front end, and returns the encoded response.
@@ -59,8 +61,7 @@ impl ForwardedRequests {
         peer: NodeId,
         request: Option<CarriedCall>,
     ) -> Result<CarryResponse, Status> {
-        let (ForwardedRequest { protocol, parts, body, source }, _permits) =
-            self.admit(peer, request)?;
+        let ForwardedRequest { protocol, parts, body, source } = self.admit(peer, request)?;
         let api = &self.frontend.api;
         let response = match protocol {
             Protocol::Grpc => {
@@ -84,8 +85,7 @@ impl ForwardedRequests {
         peer: NodeId,
         request: Option<CarriedCall>,
     ) -> Result<Vec<DayKey>, Status> {
-        let (ForwardedRequest { protocol, parts, body, source }, _permits) =
-            self.admit(peer, request)?;
+        let ForwardedRequest { protocol, parts, body, source } = self.admit(peer, request)?;
         let operation = match protocol {
             Protocol::Aws => aws::signed_service(&parts, &body),
             Protocol::Grpc => Operation::unsupported(Service::Tidegate, None),

@@ -28,7 +28,7 @@ impl Outcome {
             Ok(reply) => OutcomeResult::Reply(reply),
             Err(rejection) => OutcomeResult::Rejection(rejection),
         };
-        Self { result: Some(result) }
+        Self { result: Some(result), is_replay: false }
     }
 
     /// The reply or the refusal.

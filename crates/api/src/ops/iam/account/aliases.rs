@@ -43,7 +43,9 @@ async fn release(cx: &Context, committed: &CommitResult, kept: String) {
     else {
         return;
     };
-    if committed.position.is_none() {
+    // Only a directory voter can propose it, and a committed request must not be forwarded.
+    let is_voter = cx.cluster().is_ok_and(|cluster| cluster.group(GroupId::DIRECTORY).is_some());
+    if committed.position.is_none() || !is_voter {
         return;
     }
     let account = committed.account.id().as_u64();

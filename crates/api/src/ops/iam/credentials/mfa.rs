@@ -99,6 +99,13 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let seed = match &created.body {
         // A replay returns the device of the first attempt, which has another seed.
         Some(Body::MfaDevice(stored)) if created.id != id => {
+            // Its seed must not be shown again once somebody relies on it.
+            let view = cx.view().await?;
+            let current = view.account(caller.account)?.mfa_device(&serial);
+            if current.is_some_and(|(_, device)| device.user.is_some()) {
+                let message = "MFADevice entity at the same path and name already exists.";
+                return Err(ApiError::new(Code::EntityAlreadyExists, message));
+            }
             mfa_codes::open_seed(cx, authorized, &serial, stored)?
         }
         _ => seed,
