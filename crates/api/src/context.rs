@@ -71,6 +71,7 @@ pub struct Context {
 }
 
 #[derive(Debug, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent of each other")]
 struct State {
     options: RequestOptions,
     /// Identifies the request across retries and forwarding, if anything does.

@@ -1,5 +1,4 @@
 //! The handlers: one function per operation, whichever protocols expose it.
-#![expect(clippy::unused_async, reason = "every handler has the same asynchronous signature")]
 
 pub(crate) mod admin;
 pub(crate) mod audit;

@@ -80,7 +80,7 @@ pub enum Outcome<T> {
     /// An error for the front end to encode.
     Error(ApiError),
     /// A voter's response, already encoded in the request's protocol.
-    Forwarded(forward::ForwardedResponse),
+    Forwarded(Box<forward::ForwardedResponse>),
 }
 
 /// Runs a request through the pipeline.
@@ -137,7 +137,7 @@ async fn attempt<C: Codec>(
     let outcome = match cx.forward_target() {
         Some(target) if !cx.head().is_forwarded() => {
             match Box::pin(forward(&api, &cx, target, body.clone())).await {
-                Ok(Some(response)) => Outcome::Forwarded(response),
+                Ok(Some(response)) => Outcome::Forwarded(Box::new(response)),
                 Ok(None) if target.is_optional => local,
                 Ok(None) if cx.remaining() > Duration::ZERO => {
                     cx.audit().discard();

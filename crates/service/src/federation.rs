@@ -171,15 +171,13 @@ pub fn assume_federated(
     let principal = Principal::federated(vouched.provider);
     let mut context = asked(request, vouched.identity);
     let facts = facts_of_role(view, &role.value, &mut context);
-    let mut needed = vec![vouched.action];
-    if !vouched.identity.tags.is_empty() {
-        needed.push("sts:TagSession");
-    }
-    if vouched.identity.source_identity.is_some() {
-        needed.push("sts:SetSourceIdentity");
-    }
+    let needed = [
+        Some(vouched.action),
+        (!vouched.identity.tags.is_empty()).then_some("sts:TagSession"),
+        vouched.identity.source_identity.is_some().then_some("sts:SetSourceIdentity"),
+    ];
     let limit = WorkLimit::new(ENFORCEMENT_STEPS);
-    for action in needed {
+    for action in needed.into_iter().flatten() {
         let parsed = Action::parse(action).map_err(|e| invalid(e.to_string()))?;
         let question = Request {
             resource_facts: Some(&facts),

@@ -364,7 +364,7 @@ pub(super) async fn run(log: Arc<AuditLog>, shared: Arc<Shared>, sink: Sink) {
             Ok(true) => tokio::task::yield_now().await,
             _ => {
                 tokio::time::sleep(POLL_INTERVAL.saturating_mul(failures.max(1)).min(BACKOFF_MAX))
-                    .await
+                    .await;
             }
         }
     }

@@ -151,9 +151,9 @@ impl Subject {
             ResourceKind::Instance,
         ];
         let find = |kind| {
-            // The name of an OIDC provider is a URL, and may contain slashes.
-            let is_url = kind == ResourceKind::OidcProvider;
-            let (_, name) = if is_url { arn.split_once('/') } else { arn.rsplit_once('/') }?;
+            // An OIDC provider's name is a URL, and an MFA device's name includes its path.
+            let has_slashes = matches!(kind, ResourceKind::OidcProvider | ResourceKind::MfaDevice);
+            let (_, name) = if has_slashes { arn.split_once('/') } else { arn.rsplit_once('/') }?;
             let found = Self::found(account, kind, &account.resource(kind, name)?.value);
             (found.arn == arn).then_some(found)
         };
