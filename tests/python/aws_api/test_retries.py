@@ -2,6 +2,7 @@
 
 import datetime
 import itertools
+import json
 import uuid
 from unittest import mock
 
@@ -10,11 +11,13 @@ import pytest
 from support.aws import TRUST
 from support.callers import Caller, Connection, Response, resolve
 from support.cluster import dev_cluster
-from support.permission_matrix.entities import PASSWORD, numbered
+from support.permission_matrix.entities import PASSWORD, Device, numbered
 from support.permission_matrix.matrix import golden_rows, is_read, permission_matrix
 from support.permission_matrix.parameters import in_chains
+from support.wait import wait_until
 
 INVOCATION_ID = "amz-sdk-invocation-id"
+EVENT_ID = "x-tidegate-event-id"
 # The nodes of a first attempt and of its retry. n4 and n5 are read replicas, which forward.
 ROUTES = (("n1", "n1"), ("n1", "n2"), ("n1", "n5"), ("n5", "n1"), ("n5", "n4"))
 RETRY_DELAY = datetime.timedelta(seconds=13)
@@ -133,3 +136,30 @@ def test_other_requests_are_not_retries(matrix, connections, sdk, node):
     name = numbered("Job")
     other = sdk.send(node, create, role | {"RoleName": name}, invocation_id, is_retry=True)
     assert other.body["Role"]["RoleName"] == name
+
+
+def test_audit_record_of_a_retry_is_marked_as_replayed(matrix, sdk):
+    request = ("iam CreateUser", {"UserName": numbered("New")}, str(uuid.uuid4()))
+    responses = [sdk.send("n1", *request), sdk.send("n1", *request, is_retry=True)]
+
+    def replayed(response: Response) -> str | None:
+        wanted = {"attribute_key": "EventId", "attribute_value": response.headers[EVENT_ID]}
+
+        def lookup() -> list | None:
+            found = matrix.operator.call_ok("AuditService/LookupEvents", lookup_attributes=[wanted])
+            return found.get("events")
+
+        record = json.loads(wait_until(lookup, "the audit record")[0]["record"])
+        return record["additionalEventData"].get("replayed")
+
+    assert [replayed(response) for response in responses] == [None, "true"]
+
+
+def test_retry_does_not_reveal_the_seed_of_an_enabled_mfa_device(matrix, sdk):
+    parameters = {"VirtualMFADeviceName": numbered("Phone")}
+    request = ("iam CreateVirtualMFADevice", parameters, str(uuid.uuid4()))
+    device = Device(sdk.send("n1", *request).body["VirtualMFADevice"])
+    matrix.operator.call_ok(
+        "iam EnableMFADevice", UserName=matrix.entities.user(), **device.codes()
+    )
+    assert sdk.send("n1", *request, is_retry=True).code == "EntityAlreadyExists"
