@@ -1,6 +1,6 @@
 """The permissions that every operation requires, compared with required_permissions.txt.
 
-`UPDATE_GOLDEN=1 pytest permissions -k test_operation` rewrites the rows of the selected operations.
+`TIDEGATE_GOLDEN=update pytest permissions -k test_operation` rewrites the selected rows.
 """
 
 import os
@@ -55,7 +55,7 @@ def test_operation(matrix, tester, chain):
         tester = matrix.user("Tess")
         matrix.operator.call_ok("iam CreateLoginProfile", UserName=tester.name, Password=PASSWORD)
     rows = {operation: matrix.discover(operation, tester) for operation in chain}
-    if os.environ.get("UPDATE_GOLDEN"):
+    if os.environ.get("TIDEGATE_GOLDEN") == "update":
         write_golden(golden_rows() | rows)
     assert rows == {operation: golden_rows().get(operation) for operation in chain}
 

@@ -52,10 +52,13 @@ fn everything_is_ordered_and_found_by_name() {
     assert!(service("nobody").is_none());
 }
 
-/// Rust sources below a folder.
+/// Collects the Rust sources below a folder, except for test modules in their own files.
 fn sources(folder: &Path, found: &mut Vec<String>) {
     for entry in fs::read_dir(folder).unwrap() {
         let path = entry.unwrap().path();
+        if path.file_stem().is_some_and(|stem| stem == "tests") {
+            continue;
+        }
         if path.is_dir() {
             sources(&path, found);
         } else if path.extension().is_some_and(|e| e == "rs") {
@@ -82,7 +85,13 @@ fn the_actions_that_nodes_check_are_listed() {
         .collect();
     let listed: BTreeSet<&str> =
         service("tidegate").unwrap().actions().iter().map(|action| action.name).collect();
-    assert_eq!(checked, listed);
+    assert_eq!(checked.difference(&listed).collect::<Vec<_>>(), [&""; 0], "not in the catalog");
+    // `Context::read` checks the action that has the operation's name.
+    let rows = Path::new(env!("CARGO_MANIFEST_DIR")).join("../api/testdata/operations.txt");
+    let rows = fs::read_to_string(rows).unwrap();
+    let is_unused = |name: &&&str| !rows.contains(&format!(" tidegate:{name} Read"));
+    let unused: Vec<_> = listed.difference(&checked).filter(is_unused).collect();
+    assert!(unused.is_empty(), "never checked: {unused:?}");
 }
 
 #[test]

@@ -251,7 +251,7 @@ fn line(need: &Need) -> String {
 
 /// The table is for reviews: a changed line is a changed permission.
 #[test]
-fn commands_need_what_the_table_says() {
+fn golden_table_of_required_permissions_is_current() {
     let account = account(&world());
     let table: Vec<String> = commands()
         .iter()
@@ -261,7 +261,7 @@ fn commands_need_what_the_table_says() {
         .collect();
     let table = table.join("\n") + "\n";
     let path = concat!(env!("CARGO_MANIFEST_DIR"), "/testdata/needs.txt");
-    if std::env::var_os("TIDEGATE_WRITE_GOLDEN").is_some() {
+    if std::env::var_os("TIDEGATE_GOLDEN").is_some_and(|value| value == "update") {
         std::fs::write(path, &table).unwrap();
     }
     assert_eq!(table, std::fs::read_to_string(path).unwrap());
