@@ -212,7 +212,8 @@ pub(crate) fn retry_key(
         (Kind::Write, Some(invocation)) => {
             let (user_id, body) = (&caller.resolved.principal.user_id, payload_hash(body));
             let target = head.parts.uri.path_and_query().map_or("", |target| target.as_str());
-            format!("{user_id}\0{invocation}\0{}\0{target}\0{body}", head.operation.name)
+            let (source, operation) = (&caller.reference.source_identity, head.operation.name);
+            format!("{user_id}\0{source}\0{invocation}\0{operation}\0{target}\0{body}")
         }
         // A forwarding node resends the same signature, possibly to another voter.
         (Kind::Write | Kind::Session, _) if head.is_forwarded() => {

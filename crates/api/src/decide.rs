@@ -5,6 +5,7 @@
 //! requests never reach. What is left when it runs out is evaluated in [`Queue::Decisions`], where
 //! it is cancelled with its request.
 
+mod external_id;
 mod record;
 mod request;
 
@@ -17,6 +18,7 @@ use tidegate_service::{
     insight, other_account,
 };
 
+use self::external_id::limit_guesses;
 pub use self::request::AuthorizationRequest;
 use crate::{
     consistency::{Consistency, ConsistencyMetadata, ReadView},
@@ -55,7 +57,7 @@ pub struct Decisions {
 pub struct Explained {
     /// The decision, which a quarantine overrides.
     pub answered: Answered,
-    /// What the policies say.
+    /// The evaluation of the policies.
     pub explanation: Explanation,
     /// The view that it was decided on.
     pub view: ReadView,
@@ -224,7 +226,9 @@ impl Api {
         let _span = tracing::info_span!("decision", node = %cluster.me).entered();
         let (start, now) = (cluster.platform.monotonic(), cluster.platform.wall());
         let question = request.validate(&cluster.cluster_key, global_keys, budget)?;
-        let answered = tidegate_service::decide(view, caller, insight, &question, now, budget)?;
+        let decide = || tidegate_service::decide(view, caller, insight, &question, now, budget);
+        let is_denied = |answered: &Answered| !answered.decision.is_allowed();
+        let answered = limit_guesses(self, view, caller, &question, decide, is_denied)?;
         if let Some((service, _)) = request.action.split_once(':') {
             self.usage.accesses.note(&answered.subject.principal, service, now);
         }
@@ -272,7 +276,9 @@ pub fn explain_in(
     let limit = WorkLimit::cancellable(QUEUED_STEPS, &is_cancelled);
     let global_keys = api.global_keys.for_decisions(&api.cluster);
     let question = request.validate(cx.cluster_key(), &global_keys, limit.budget())?;
-    explain_question(view, caller, &question, cx.now(), limit.budget())
+    let explain = || explain_question(view, caller, &question, cx.now(), limit.budget());
+    let is_denied = |(answered, _): &(Answered, _)| !answered.decision.is_allowed();
+    limit_guesses(api, view, caller, &question, explain, is_denied)
 }
 
 /// Returns the Raft groups that a response's token and staleness bound cover. Another account's

@@ -43,7 +43,7 @@ impl From<tidegate_aws_protocol::Service> for Service {
     }
 }
 
-/// What an operation does.
+/// The effect of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// Reads state. The audit record omits the response.
@@ -111,7 +111,7 @@ pub struct Operation {
     pub namespace: &'static str,
     /// The name, such as `CreateUser`.
     pub name: &'static str,
-    /// What it does.
+    /// The effect.
     pub kind: Kind,
     /// Deviations from the default handling.
     pub flags: &'static [Flag],

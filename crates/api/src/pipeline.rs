@@ -62,7 +62,7 @@ pub trait Codec: Send + Sync + 'static {
 /// The result of a request.
 #[derive(Debug)]
 pub struct Response<T> {
-    /// What to send.
+    /// The output, error or forwarded response.
     pub outcome: Outcome<T>,
     /// Headers to add, whatever the outcome.
     pub headers: HeaderMap,
@@ -72,7 +72,7 @@ pub struct Response<T> {
     pub redirect: Option<GroupId>,
 }
 
-/// What a front end sends to the client.
+/// The content of the response that a front end sends.
 #[derive(Debug)]
 pub enum Outcome<T> {
     /// The handler's output.

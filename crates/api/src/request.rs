@@ -48,7 +48,7 @@ pub struct Source {
     pub forwarded: Option<Forwarded>,
 }
 
-/// What a forwarding node reports about a request.
+/// A forwarding node's report about a request.
 #[derive(Clone, Debug)]
 pub struct Forwarded {
     /// The region of the node that the client called.

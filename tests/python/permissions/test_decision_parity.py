@@ -8,7 +8,7 @@ import urllib.parse
 
 import pytest
 
-from support.callers import Caller, trust_policy
+from support.callers import Caller, policy_document, trust_policy
 from support.cluster import ACCOUNT, dev_cluster
 from support.permission_matrix.entities import TAGS, numbered
 from support.permission_matrix.matrix import golden_rows
@@ -124,6 +124,31 @@ def test_decisions_about_assume_role_equal_enforcement(matrix, is_cross_account)
             differences.append(f"policy: {policy}; trust: {trust}; {results}")
     assert outcomes == {False, True}
     assert not differences, "\n".join(differences)
+
+
+def test_decisions_cannot_be_used_to_guess_an_external_id(matrix):
+    """Uses an account of its own, because the limit is per account."""
+    root, account = matrix.connection.create_account("vendor")
+    user = root.call_ok("iam CreateUser", UserName="mallory")["User"]["Arn"]
+    policy = policy_document({"Effect": "Allow", "Action": ASSUME_ROLE, "Resource": "*"})
+    root.call_ok("iam PutUserPolicy", UserName="mallory", PolicyName="p", PolicyDocument=policy)
+    condition = {"StringEquals": {"sts:ExternalId": "0777"}}
+    role = create_role(matrix.operator, trust_policy({"AWS": account}, ASSUME_ROLE, condition))
+
+    def outcomes(guesses: list[str]) -> list[str]:
+        question = {"principal": user, "action": ASSUME_ROLE, "resource": role}
+        questions = [
+            question | {"context": [{"key": "sts:ExternalId", "values": [guess]}]}
+            for guess in guesses
+        ]
+        answers = root.call_ok("DecisionService/BatchAuthorize", questions=questions)["answers"]
+        return ["error" if "error" in answer else answer["effect"] for answer in answers]
+
+    assert set(outcomes(["0777"] * 300)) == {"EFFECT_ALLOW"}
+    guessed = outcomes([f"{guess:04}" for guess in range(1000)])
+    # The count restarts every ten minutes, which may happen once during the batch.
+    assert 100 <= guessed.count("EFFECT_IMPLICIT_DENY") <= 200
+    assert guessed.count("error") >= 799
 
 
 @pytest.fixture(scope="module")

@@ -80,7 +80,7 @@ struct Draft {
 /// Whose budget an event counts against.
 #[derive(Clone, Copy, Debug, Default)]
 enum Attribution {
-    /// Nobody has authenticated. A failure is only counted.
+    /// The client has not authenticated. A failure is only counted.
     #[default]
     Unknown,
     /// See [`AuditRecord::unauthenticated`].

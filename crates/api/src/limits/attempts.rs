@@ -42,6 +42,11 @@ impl Attempts {
     /// Whether `secret` of an account may be tried once more at `now`, on the node's monotonic clock. The try counts as a wrong one until it
     /// was [`Attempts::right`].
     pub fn take(&self, account: AccountId, secret: &str, now: Duration) -> bool {
+        self.take_up_to(WRONG_MAX, account, secret, now)
+    }
+
+    /// Like [`Self::take`], with another number of failed attempts per period.
+    pub fn take_up_to(&self, limit: u32, account: AccountId, secret: &str, now: Duration) -> bool {
         let period = now.as_secs() / PERIOD.as_secs();
         let mut counted = self.0.lock();
         if counted.period != period {
@@ -49,7 +54,7 @@ impl Attempts {
         }
         let tries = counted.accounts.entry(account).or_default();
         if let Some(count) = tries.get_mut(secret) {
-            let may = *count < WRONG_MAX;
+            let may = *count < limit;
             *count += u32::from(may);
             return may;
         }

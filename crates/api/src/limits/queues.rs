@@ -9,7 +9,7 @@ use tokio::{runtime::Handle, sync::watch};
 
 use crate::operation::Queue;
 
-/// Signals that nobody is waiting for the result of some work any more.
+/// Signals that the request for some work has been cancelled.
 #[derive(Clone, Debug)]
 pub struct Cancellation(watch::Receiver<()>);
 

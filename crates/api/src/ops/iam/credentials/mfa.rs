@@ -99,7 +99,7 @@ pub(crate) async fn create(cx: &Context, input: &Fields) -> Result<Fields, ApiEr
     let seed = match &created.body {
         // A replay returns the device of the first attempt, which has another seed.
         Some(Body::MfaDevice(stored)) if created.id != id => {
-            // Its seed must not be shown again once somebody relies on it.
+            // Its seed must not be shown again once a user relies on it.
             let view = cx.view().await?;
             let current = view.account(caller.account)?.mfa_device(&serial);
             if current.is_some_and(|(_, device)| device.user.is_some()) {
