@@ -160,6 +160,9 @@ def test_retry_does_not_reveal_the_seed_of_an_enabled_mfa_device(matrix, sdk):
     request = ("iam CreateVirtualMFADevice", parameters, str(uuid.uuid4()))
     device = Device(sdk.send("n1", *request).body["VirtualMFADevice"])
     matrix.operator.call_ok(
-        "iam EnableMFADevice", UserName=matrix.entities.user(), **device.codes()
+        "iam EnableMFADevice",
+        UserName=matrix.entities.user(),
+        SerialNumber=device.serial,
+        **device.codes(),
     )
     assert sdk.send("n1", *request, is_retry=True).code == "EntityAlreadyExists"

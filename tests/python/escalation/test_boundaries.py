@@ -189,19 +189,19 @@ def test_boundary_cannot_be_replaced_by_recreating_its_policy(env):
 
 @both_protocols
 def test_federated_user_is_limited_by_boundary(env):
-    """A federated user gets the intersection of session policy, user policy and boundary."""
-    boundary = env.policy("iam:ListUsers", "iam:GetUser", "sts:*")
+    """A federated user gets the intersection of session policy and boundary, but never IAM."""
+    boundary = env.policy("s3:GetObject", "s3:PutObject", "iam:ListUsers", "sts:*")
     eve = env.user(EVERYTHING)
     env.as_root("PutUserPermissionsBoundary", UserName=eve.name, PermissionsBoundary=boundary)
-    policy = policy_document({"Action": ["iam:ListUsers", "iam:ListRoles", "s3:*"]})
+    policy = policy_document({"Action": ["s3:GetObject", "s3:DeleteObject", "iam:*"]})
     guest = env.session(env.assert_allowed(eve, "GetFederationToken", Name="guest", Policy=policy))
     permitted = {}
-    for action in ("iam:ListUsers", "iam:GetUser", "iam:ListRoles", "s3:GetObject"):
+    for action in ("s3:GetObject", "s3:PutObject", "s3:DeleteObject", "iam:ListUsers"):
         result = env.assert_allowed(
             guest, "DecisionService/Authorize", question={"action": action, "resource": "*"}
         )
         permitted[action] = result["answer"]["effect"] == "EFFECT_ALLOW"
-    assert [action for action, allowed in permitted.items() if allowed] == ["iam:ListUsers"], (
+    assert [action for action, allowed in permitted.items() if allowed] == ["s3:GetObject"], (
         permitted
     )
 
