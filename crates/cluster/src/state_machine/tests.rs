@@ -150,7 +150,7 @@ fn who_is_stopped_while_it_begins_to_vote_goes_on_with_what_its_log_has_made() {
     store.engine().apply(&shown).unwrap();
     let after = rig(store.clone(), 3);
     assert_eq!(after.digest(), before.digest());
-    assert_eq!(after.apply(4, &history[3]), outcomes[2], "what it remembers is there");
+    assert_eq!(after.apply(4, &history[3]), replayed(&outcomes[2]), "what it remembers is there");
     assert!(joining::any(&store).unwrap(), "nor does anybody count on its freshness yet");
 
     // More than the log has applied is in no store, and nothing is made of it.
@@ -184,12 +184,17 @@ fn voters_that_were_known_before_count_only_while_the_view_is_older() {
     assert!(later((0, 0)).is_empty());
 }
 
+fn replayed(first: &tidegate_model::Outcome) -> tidegate_model::Outcome {
+    tidegate_model::Outcome { is_replay: true, ..first.clone() }
+}
+
 #[test]
 fn a_snapshot_brings_the_records_and_the_remembered_requests() {
     let history = history();
     let leader = rig(store(), 0);
     let outcomes: Vec<_> = (1..).zip(&history).map(|(n, e)| leader.apply(n, e)).collect();
-    assert_eq!(outcomes[2], outcomes[3], "a repetition gets the first outcome");
+    assert!(!outcomes[2].is_replay);
+    assert_eq!(replayed(&outcomes[2]), outcomes[3], "a repetition gets the first outcome");
     let follower = rig(store(), 0);
     let chunks = leader.machine.freeze().unwrap().chunks();
     let batch = follower.machine.restore(chunks, 4).unwrap();
@@ -197,8 +202,16 @@ fn a_snapshot_brings_the_records_and_the_remembered_requests() {
     follower.machine.stored(EntryPosition { index: 4, term: 1, time: 0 }, false);
     assert_eq!(follower.users(), ["ada", "bob"]);
     assert_eq!(follower.digest(), leader.digest());
-    assert_eq!(follower.apply(5, &history[1]), outcomes[1], "remembered over the snapshot");
-    assert_eq!(rig(follower.store.clone(), 5).apply(6, &history[2]), outcomes[2], "and a restart");
+    assert_eq!(
+        follower.apply(5, &history[1]),
+        replayed(&outcomes[1]),
+        "remembered over the snapshot"
+    );
+    assert_eq!(
+        rig(follower.store.clone(), 5).apply(6, &history[2]),
+        replayed(&outcomes[2]),
+        "and a restart"
+    );
 }
 
 /// A node that begins to vote in a group has its records from gossip. Its log must not be applied on top of them.

@@ -24,7 +24,7 @@ fn a_busy_account_makes_only_itself_forget() {
     for n in 0..REQUESTS_MAX + 10 {
         requests.remember(&asked(2, &n.to_string()), n as u64, &done());
     }
-    assert_eq!(requests.recall(&quiet), Some(done()));
+    assert_eq!(requests.recall(&quiet), Some(Outcome { is_replay: true, ..done() }));
     assert_eq!(requests.recall(&asked(2, "9")), None);
     assert_eq!(requests.recall(&asked(2, "10010")), None, "was never there");
     assert!(requests.recall(&asked(2, "10009")).is_some());
