@@ -29,6 +29,9 @@ use crate::{
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The delay after a full scan that found nothing to do, and after any other.
 const REST: (Duration, Duration) = (Duration::from_secs(600), Duration::from_secs(10));
+/// How long scans stay frequent after the key changes. A secret that was sealed before the change
+/// may be committed only after a scan has found nothing.
+const SETTLING_PERIOD: Duration = Duration::from_secs(60);
 /// The timeout of one proposal.
 const STEP_TIMEOUT: Duration = Duration::from_secs(5);
 /// Accounts scanned per pass.
@@ -59,6 +62,8 @@ pub fn uses(view: &View) -> BTreeMap<Option<u32>, u64> {
 #[derive(Debug, Default)]
 struct Pass {
     key: u32,
+    /// When this node began to scan for `key`, on the monotonic clock.
+    key_since: Duration,
     /// The last account that was scanned.
     after: u64,
     sealed: u64,
@@ -93,7 +98,7 @@ impl Controller for KeyRotation {
             }
             let pass = self.passes.entry(group).or_default();
             if pass.key != key {
-                *pass = Pass { key, ..Pass::default() };
+                *pass = Pass { key, key_since: cluster.platform.monotonic(), ..Pass::default() };
             }
             if let Err(error) = scan(cluster, group, state, pass).await {
                 tracing::debug!(%error, %group, "secrets are sealed anew later");
@@ -149,8 +154,10 @@ async fn scan(
     if pass.sealed > 0 {
         tracing::info!(%group, %key, secrets = pass.sealed, "secrets are sealed under the newest key that every voter holds");
     }
-    let rest = if pass.sealed + pass.put_off > 0 { REST.1 } else { REST.0 };
-    *pass = Pass { key: pass.key, rest_until: now + rest, ..Pass::default() };
+    let Pass { key, key_since, .. } = *pass;
+    let is_settling = now < key_since + SETTLING_PERIOD;
+    let rest = if is_settling || pass.sealed + pass.put_off > 0 { REST.1 } else { REST.0 };
+    *pass = Pass { key, key_since, rest_until: now + rest, ..Pass::default() };
     Ok(())
 }
 
