@@ -141,7 +141,9 @@ def test_decisions_cannot_be_used_to_guess_an_external_id(matrix):
             question | {"context": [{"key": "sts:ExternalId", "values": [guess]}]}
             for guess in guesses
         ]
-        answers = root.call_ok("DecisionService/BatchAuthorize", questions=questions)["answers"]
+        answers = root.call("DecisionService/BatchAuthorize", {"questions": questions}).body[
+            "answers"
+        ]
         return ["error" if "error" in answer else answer["effect"] for answer in answers]
 
     assert set(outcomes(["0777"] * 300)) == {"EFFECT_ALLOW"}
