@@ -126,7 +126,8 @@ async fn serve(args: &Args, place: &Place) -> Result<(), Failure> {
     let (stop, mut stopped) = watch::channel(false);
     let admin = profile.admin.clone().ok_or("the profile has no `admin` section")?;
     let served = admin::Served { cluster: Arc::clone(&cluster), profile, stop };
-    let orders = admin::serve(served, &admin);
+    // Bound before `ready` is printed, because a client may connect at once.
+    let orders = admin::serve(admin::bind(&admin).await?, served, &admin);
     tokio::pin!(orders);
     eprint!("{text}");
     if args.print_ready {
@@ -138,13 +139,13 @@ async fn serve(args: &Args, place: &Place) -> Result<(), Failure> {
         error = failed => result = Err(error.into()),
         told = told_to_stop() => told?,
         Ok(_) = stopped.wait_for(|stop| *stop) => {}
-        served = &mut orders => served?,
+        () = &mut orders => {}
     }
     // The endpoint stays open until the process ends: whoever asked for that waits for it.
     let mut cluster = cluster.lock().await;
     tokio::select! {
         () = cluster.stop() => {}
-        served = orders => served?,
+        () = orders => {}
     }
     result
 }

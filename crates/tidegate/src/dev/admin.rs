@@ -77,17 +77,20 @@ async fn answer(served: Arc<Served>, token: Arc<str>, asked: Asked) -> Answer {
     }
 }
 
-/// Serves until the future is dropped.
+/// Opens the endpoint's listener.
 ///
 /// # Errors
 /// The address can't be listened on.
-pub(crate) async fn serve(served: Served, admin: &Admin) -> io::Result<()> {
-    let listener = match admin.listen {
-        Some(address) => TcpListener::bind(address).await?,
-        None => TcpListener::bind(&admin.address).await?,
-    };
+pub(crate) async fn bind(admin: &Admin) -> io::Result<TcpListener> {
+    match admin.listen {
+        Some(address) => TcpListener::bind(address).await,
+        None => TcpListener::bind(&admin.address).await,
+    }
+}
+
+/// Serves until the future is dropped.
+pub(crate) async fn serve(listener: TcpListener, served: Served, admin: &Admin) {
     let (served, token): (_, Arc<str>) = (Arc::new(served), admin.token.as_str().into());
     let handler = move |asked| answer(Arc::clone(&served), Arc::clone(&token), asked);
     http::serve(listener, None, handler).await;
-    Ok(())
 }
