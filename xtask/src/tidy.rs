@@ -192,7 +192,7 @@ fn indexed(sources: &[Source]) -> Vec<String> {
         .collect()
 }
 
-/// The rows of the table of crates in docs/crates.md: name, kind, and what it may import.
+/// The rows of the table of crates in docs/reference/crates.md: name, kind, and what it may import.
 fn table(text: &str) -> Vec<(String, String, String)> {
     let row = |line: &str| {
         let cells: Vec<&str> = line.trim_matches('|').split('|').map(str::trim).collect();
@@ -228,7 +228,7 @@ fn dependencies(root: &Path) -> Option<BTreeMap<String, BTreeSet<String>>> {
     Some(all)
 }
 
-/// The crates depend on each other just as docs/crates.md says, and pure ones on nothing that waits.
+/// The crates depend on each other just as docs/reference/crates.md says, and pure ones on nothing that waits.
 fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
     let Some(real) = dependencies(root) else {
         return vec!["`cargo metadata` gave no answer".to_owned()];
@@ -239,12 +239,12 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
     for name in
         real.keys().filter(|n| !known.contains(*n) && !["xtask", "tests"].contains(&n.as_str()))
     {
-        broken.push(format!("docs/crates.md: the crate `{name}` is not in the table"));
+        broken.push(format!("docs/reference/crates.md: the crate `{name}` is not in the table"));
     }
     let mut above = BTreeSet::new();
     for (name, kind, imports) in rows {
         let Some(depends) = real.get(&name) else {
-            broken.push(format!("docs/crates.md: there is no crate `{name}`"));
+            broken.push(format!("docs/reference/crates.md: there is no crate `{name}`"));
             continue;
         };
         let ours: BTreeSet<String> =
@@ -256,11 +256,11 @@ fn crate_graph(root: &Path, architecture: &str) -> Vec<String> {
         };
         for import in ours.difference(&allowed) {
             broken.push(format!(
-                "crates/{name}: it imports `{import}`, which docs/crates.md does not allow"
+                "crates/{name}: it imports `{import}`, which docs/reference/crates.md does not allow"
             ));
         }
         for import in allowed.difference(&ours).filter(|_| imports != "all above") {
-            broken.push(format!("docs/crates.md: `{name}` does not import `{import}`"));
+            broken.push(format!("docs/reference/crates.md: `{name}` does not import `{import}`"));
         }
         for bad in IMPURE.iter().filter(|bad| kind == "pure" && depends.contains(**bad)) {
             broken.push(format!("crates/{name}: it is pure and can't depend on `{bad}`"));
@@ -275,7 +275,7 @@ fn documented(sources: &[Source]) -> Vec<String> {
     let text = |path: &str| {
         sources.iter().find(|s| s.path == Path::new(path)).map_or("", |s| s.text.as_str())
     };
-    let operations = text("docs/operations.md");
+    let operations = text("docs/guides/operations.md");
     let metrics = text("crates/net/src/telemetry/metrics.rs").split("r.register(").skip(1);
     let metrics =
         metrics.filter_map(|m| m.split('"').nth(1)).map(|m| ("metric", format!("tidegate_{m}")));
@@ -291,14 +291,14 @@ fn documented(sources: &[Source]) -> Vec<String> {
     let missing =
         metrics.chain(settings).filter(|(_, name)| !operations.contains(&format!("`{name}`")));
     missing
-        .map(|(what, name)| format!("docs/operations.md: the {what} `{name}` is not explained"))
+        .map(|(what, name)| format!("docs/guides/operations.md: the {what} `{name}` is not explained"))
         .collect()
 }
 
-/// Requires every `*_MAX` count in [`SERVER_CRATES`] to be listed in `docs/limits.md`, with its
+/// Requires every `*_MAX` count in [`SERVER_CRATES`] to be listed in `docs/reference/limits.md`, with its
 /// name and its file. `crates/net/src/tls.rs` is written as `net/tls.rs` there.
 fn limited(sources: &[Source]) -> Vec<String> {
-    let page = sources.iter().find(|s| s.path == Path::new("docs/limits.md"));
+    let page = sources.iter().find(|s| s.path == Path::new("docs/reference/limits.md"));
     let page = page.map_or("", |page| page.text.as_str());
     let constant = |line: &str| {
         let (_, rest) = line.split_once("const ")?;
@@ -318,7 +318,7 @@ fn limited(sources: &[Source]) -> Vec<String> {
     let all = of_node
         .flat_map(|(file, s)| s.text.lines().filter_map(constant).map(move |n| (file.clone(), n)));
     all.filter(|(file, name)| !told(file, name))
-        .map(|(file, name)| format!("docs/limits.md: `{name}` of `{file}` is missing"))
+        .map(|(file, name)| format!("docs/reference/limits.md: `{name}` of `{file}` is missing"))
         .collect()
 }
 
@@ -346,7 +346,7 @@ fn excerpts(sources: &[Source]) -> Vec<String> {
 
 /// Each message of the peer door has its row in the table that says whom to believe.
 fn believed(sources: &[Source]) -> Vec<String> {
-    const TABLE: &str = "docs/adr/0136-no-node-speaks-for-another.md";
+    const TABLE: &str = "docs/adr/0015-authorize-every-peer-rpc.md";
     let text = |path: &str| {
         let found = sources.iter().find(|s| s.path == Path::new(path));
         found.map_or("", |source| source.text.as_str())
@@ -419,7 +419,7 @@ fn disabled_tests(sources: &[Source]) -> Vec<String> {
 /// Everything that breaks a convention, a line each.
 fn broken(root: &Path) -> io::Result<Vec<String>> {
     let sources = sources(root)?;
-    let architecture = fs::read_to_string(root.join("docs/crates.md"))?;
+    let architecture = fs::read_to_string(root.join("docs/reference/crates.md"))?;
     let mut all = shape(&sources);
     all.extend(left_over(&sources));
     all.extend(dead_files(&sources));

@@ -3,7 +3,7 @@
 //! Voters do not trust other nodes to authenticate clients. A node that does not vote in an
 //! account's Raft group therefore proposes nothing for it: it sends the original request, with its
 //! signature, to a voter that verifies it again. See
-//! `docs/adr/0131-a-read-replica-holds-no-secret.md`.
+//! `docs/adr/0010-no-secrets-on-read-replicas.md`.
 
 mod encoding;
 pub mod sessions;

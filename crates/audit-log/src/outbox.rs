@@ -9,7 +9,7 @@
 //! pulls it. The [`Drainer`] then only deletes the row. If the event has not arrived after a grace
 //! period, the drainer signs the outbox's copy first.
 //!
-//! See `docs/adr/0143-audit-events-go-through-an-outbox.md`.
+//! See `docs/adr/0022-audit-outbox.md`.
 
 use std::{sync::atomic::Ordering, time::Duration};
 

@@ -1,4 +1,4 @@
-//! Signature Version 4 for gRPC. The canonical request is specified in `docs/signing.md`. That of AWS's own services stands in `http.rs`.
+//! Signature Version 4 for gRPC. The canonical request is specified in `docs/reference/signing.md`. That of AWS's own services stands in `http.rs`.
 
 mod http;
 

@@ -1,4 +1,4 @@
-//! Signature Version 4 in gRPC metadata, made by the published `aws-sigv4`, as `docs/signing.md` specifies it.
+//! Signature Version 4 in gRPC metadata, made by the published `aws-sigv4`, as `docs/reference/signing.md` specifies it.
 
 use std::{fmt, sync::Arc, time::SystemTime};
 

@@ -1,6 +1,6 @@
 //! Signatures over replicated data, so that a relaying node can withhold data but never forge it.
 //!
-//! See `docs/adr/0130-who-vouches-for-what-travels.md`.
+//! See `docs/adr/0009-sign-replicated-data.md`.
 
 use std::time::Duration;
 

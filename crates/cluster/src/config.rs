@@ -19,7 +19,7 @@ use tidegate_net::{
     proxy_protocol::Proxies,
 };
 
-/// Everything that one node must be told. See `docs/operations.md` for how to choose.
+/// Everything that one node must be told. See `docs/guides/operations.md` for how to choose.
 #[derive(Clone, Debug, Deserialize, Serialize, PartialEq)]
 #[serde(deny_unknown_fields)]
 pub struct NodeConfig {

@@ -3,7 +3,7 @@
 //! Voters sign the [`History`] that they have applied and send it with their store counters. Every
 //! node keeps the longest history of each group. Two contradictory signed histories prove a fork: a
 //! node that sees the pair persists it, relays it, and stops changing that generation of the group
-//! until a recovery. See `docs/adr/0137-a-fork-stops-its-group.md`.
+//! until a recovery. See `docs/adr/0016-halt-a-raft-group-on-a-fork.md`.
 
 use std::{collections::BTreeMap, time::Duration};
 

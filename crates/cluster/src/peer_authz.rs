@@ -2,7 +2,7 @@
 //!
 //! Each message type of the peer API has a [`Row`] that specifies who may send it and bounds its
 //! values. Handlers obtain the sender only from [`admit`], so a message type without a row does not
-//! compile. `docs/adr/0136-no-node-speaks-for-another.md` has the same table. Signatures are
+//! compile. `docs/adr/0015-authorize-every-peer-rpc.md` has the same table. Signatures are
 //! verified by [`crate::attestation`].
 
 mod commands;

@@ -3,7 +3,7 @@
 //! A voter signs all frames of a commit step at once, together with the state hash that each
 //! produces. The source of a catch-up supplies the signature for the final state. A node signs its
 //! local records individually, inside each record. See
-//! `docs/adr/0130-who-vouches-for-what-travels.md`.
+//! `docs/adr/0009-sign-replicated-data.md`.
 
 mod mark;
 pub mod proof;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::{Findings, Level, Sample};
 
 const ADVICE: &str = "older copies of stores went on without writes that others have. Choose one \
-    state, stop the nodes that hold another, and run `tidegate cluster recover`: docs/recovery.md";
+    state, stop the nodes that hold another, and run `tidegate cluster recover`: docs/guides/recovery.md";
 
 /// Adds one finding for each group that has forked.
 pub(super) fn forks(samples: &[Sample], found: &mut Findings) {

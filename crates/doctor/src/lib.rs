@@ -242,7 +242,7 @@ fn recovery(samples: &[Sample], development: bool, found: &mut Findings) {
     if !development && keys.iter().all(|key| key.is_empty()) && !samples.is_empty() {
         let means = "no node has one: one that is taken over can begin a group anew that is without a quorum for two minutes";
         let advice =
-            "make one, and name it in `recovery_key` of every node's settings: docs/recovery.md";
+            "make one, and name it in `recovery_key` of every node's settings: docs/guides/recovery.md";
         found.add(Level::Warn, "recovery key", "cluster", means.to_owned(), advice);
     }
     for sample in samples.iter().filter(|_| keys.len() > 1) {
@@ -276,7 +276,7 @@ fn exposed(cluster: &DescribeClusterResponse, samples: &[Sample], found: &mut Fi
         {
             let means = "this read replica opens the secrets of access keys: whoever takes it can sign as anybody";
             let advice =
-                "give a `sealing_key` to the voters, and to no other node: docs/threat-model.md";
+                "give a `sealing_key` to the voters, and to no other node: docs/concepts/threat-model.md";
             found.add(Level::Warn, "secrets", &sample.name, means.to_owned(), advice);
         }
     }
@@ -410,7 +410,7 @@ fn own(sample: &Sample, development: bool, now_ms: i64, found: &mut Findings) {
         "alarms",
         name,
         means,
-        "its log says which, docs/operations.md what to do",
+        "its log says which, docs/guides/operations.md what to do",
     );
     learning(sample, found);
     fenced(sample, found);

@@ -30,7 +30,7 @@ fn quorum(group: &Group, samples: &[Sample], silent: &[(String, String)], found:
             forgot.join(", ")
         );
         let advice = "put the lost disks back, or start the voters that are down; if that can't be, \
-                      `tidegate cluster recover` goes on from what the others have: docs/recovery.md";
+                      `tidegate cluster recover` goes on from what the others have: docs/guides/recovery.md";
         found.add(Level::Bad, "quorum", &about, means, advice);
         return;
     }

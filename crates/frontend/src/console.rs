@@ -1,5 +1,5 @@
 //! The console front end: checks a request's origin, finds the signed-in user, and lets
-//! `tidegate-console` render the page. See `docs/adr/0141-the-console-is-a-client.md`.
+//! `tidegate-console` render the page. See `docs/adr/0020-build-the-console-as-an-api-client.md`.
 
 mod agent;
 mod calls;

@@ -2,7 +2,7 @@
 //!
 //! Any node renders the forms. A step that checks a secret is forwarded to a voter of the account,
 //! and takes effect only if the account's Raft group accepts it. Each step describes its audit
-//! event before it submits anything, so that the two commit together. See `docs/sign-in.md`.
+//! event before it submits anything, so that the two commit together. See `docs/guides/sign-in.md`.
 
 mod audit;
 mod candidate;

@@ -1,4 +1,4 @@
-//! The promises by name, as docs/consistency.md has them.
+//! The promises by name, as docs/concepts/consistency.md has them.
 
 /// What Tidegate promises to its callers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

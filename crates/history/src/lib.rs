@@ -6,7 +6,7 @@
 //! - [`registers`]: reads and writes of values, and the rules for them. What the simulator records.
 //! - [`quarantines`]: who took them, who lifted them, and who was refused.
 //! - [`log`]: what `tidegate check` records of a live cluster.
-//! - [`guarantee`]: the promises by name, as docs/consistency.md has them.
+//! - [`guarantee`]: the promises by name, as docs/concepts/consistency.md has them.
 //! - [`judge`]: which of them a log holds, breaks or does not exercise, with the smallest evidence.
 
 pub mod guarantee;

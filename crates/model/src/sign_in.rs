@@ -2,7 +2,7 @@
 //!
 //! All of it is part of the account, so one log orders every try. The credentials of a session name it
 //! in their lineage: when its record goes, they end, with every session that was begun from them. See
-//! `docs/adr/0140-the-accounts-log-judges-each-sign-in.md`.
+//! `docs/adr/0019-commit-sign-in-attempts-through-raft.md`.
 
 mod commands;
 mod lockout;

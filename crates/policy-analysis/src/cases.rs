@@ -1,7 +1,7 @@
 //! Tests of policies as data: files of cases, each a caller, policies, a request and what must come out.
 //!
 //! Reading is pure: text in, [`Report`] out. Whatever a file refers to is fetched by the caller's loader, so nothing here opens a
-//! file. The schema is documented in `docs/policy-tests.md` and, field by field, on the types of `cases/schema.rs`.
+//! file. The schema is documented in `docs/guides/policy-tests.md` and, field by field, on the types of `cases/schema.rs`.
 //!
 //! ```
 //! use tidegate_policy_analysis::cases;

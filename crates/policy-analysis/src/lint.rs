@@ -1,7 +1,7 @@
 //! Advice on a policy with stable codes: what is refused, what does not do what it says, what lets in more than is usually meant.
 //!
 //! Codes and levels are those of AWS's "IAM policy validation check reference"; [`LintCode`] lists them with a sentence each, and so
-//! does `docs/lint.md`. Names of services, actions, resource types and condition keys are looked up in [`tidegate_policy::catalogue`].
+//! does `docs/reference/lint.md`. Names of services, actions, resource types and condition keys are looked up in [`tidegate_policy::catalogue`].
 //!
 //! Advice on one of AWS's managed policies took half a millisecond on average (`cargo bench -p tidegate-policy-analysis`).
 

@@ -330,7 +330,7 @@ pub fn lift(
         let whom = |q: &Quarantine| q.target.as_ref().map(|t| (t.kind, t.id.clone()));
         match copies.iter().find(|copy| whom(copy) != whom(longest)) {
             Some(other) => Err(invalid(format!(
-                "n{} and n{} name different targets for the quarantine {id}: one of them may have been taken, see docs/threat-model.md",
+                "n{} and n{} name different targets for the quarantine {id}: one of them may have been taken, see docs/concepts/threat-model.md",
                 longest.node, other.node
             ))),
             None => Ok(longest),

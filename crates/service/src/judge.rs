@@ -1,7 +1,7 @@
 //! Judges the quarantines and void times that nodes write, wherever they come from.
 //!
 //! Every door, every list and the import into a group ask [`judge`]. See
-//! `docs/adr/0138-a-node-speaks-for-the-accounts-that-it-votes-on.md`.
+//! `docs/adr/0017-limit-node-authority-to-its-accounts.md`.
 
 use std::sync::Arc;
 

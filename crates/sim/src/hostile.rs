@@ -2,7 +2,7 @@
 //!
 //! The node is a read replica, an evicted node, or the only voter of a small group. The adversary sends
 //! every message of the peer door and lies in every answer, while the other nodes restart and clients
-//! write. The judge then holds each node against docs/threat-model.md, before and after `distrust`.
+//! write. The judge then holds each node against docs/concepts/threat-model.md, before and after `distrust`.
 
 mod adversary;
 mod answers;

@@ -1,5 +1,5 @@
 //! Scenario files: the cluster, the workload, the swarm of faults and the length of a run, as TOML. What a file does not say each seed
-//! draws for itself. docs/simulator.md describes every field.
+//! draws for itself. docs/guides/simulator.md describes every field.
 
 use std::{collections::BTreeMap, fs, io, path::Path};
 

@@ -1,4 +1,4 @@
-"""A seeded cluster: fixed IDs, and a reset before each test, as docs/testing.md describes."""
+"""A seeded cluster: fixed IDs, and a reset before each test, as docs/guides/testing.md describes."""
 
 import json
 import subprocess

@@ -35,7 +35,7 @@ def generate_stubs(protos: pathlib.Path) -> None:
 
 
 class Signer:
-    """Signature Version 4 in gRPC metadata, written from docs/signing.md."""
+    """Signature Version 4 in gRPC metadata, written from docs/reference/signing.md."""
 
     def __init__(
         self,

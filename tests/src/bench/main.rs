@@ -1,5 +1,5 @@
 //! The benchmarks that need a running cluster: `cargo run --release -p tidegate-tests --bin bench -- <what>`, after
-//! `cargo build --release`. Each prints a table for `docs/performance.md`; peers run in the same run, in turns.
+//! `cargo build --release`. Each prints a table for `docs/reference/performance.md`; peers run in the same run, in turns.
 
 mod audit;
 mod aws;

@@ -41,11 +41,11 @@ fn task_locals_are_reported() {
 fn undocumented_limits_of_server_crates_are_reported() {
     let code = "const LISTED_MAX: usize = 1;\nconst NEW_MAX: usize = 1;";
     let tree = [
-        source("docs/limits.md", "| `net/a.rs` `LISTED_MAX` |"),
+        source("docs/reference/limits.md", "| `net/a.rs` `LISTED_MAX` |"),
         source("crates/net/src/a.rs", code),
         source("crates/policy/src/a.rs", code),
     ];
-    assert_eq!(limited(&tree), ["docs/limits.md: `NEW_MAX` of `net/a.rs` is missing"]);
+    assert_eq!(limited(&tree), ["docs/reference/limits.md: `NEW_MAX` of `net/a.rs` is missing"]);
 }
 
 #[test]
@@ -84,7 +84,7 @@ fn the_table_of_crates_is_read() {
 #[test]
 fn a_metric_and_a_setting_without_a_word_are_seen() {
     let tree = [
-        source("docs/operations.md", "`tidegate_known` and `node`"),
+        source("docs/guides/operations.md", "`tidegate_known` and `node`"),
         source(
             "crates/net/src/telemetry/metrics.rs",
             "r.register(\"known\", \"\"); r.register(\n\"new\", \"\");",

@@ -69,7 +69,7 @@ fn damaged_summary_progress_is_not_trusted() {
 #[test]
 fn checksum_covers_the_key() {
     // Each row stays where queries find it. One that moves out of their reach goes unnoticed: see
-    // the consequences in ADR 144.
+    // the consequences in ADR 23.
     let copy = |table: &str, column: &str| {
         format!(
             "UPDATE {table} SET ({column}, checksum) = (SELECT {column}, checksum FROM {table})"

@@ -1,4 +1,4 @@
-//! The `[audit]` configuration section. See `docs/audit.md`.
+//! The `[audit]` configuration section. See `docs/guides/audit.md`.
 
 use std::{collections::BTreeSet, path::PathBuf};
 

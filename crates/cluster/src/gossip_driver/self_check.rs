@@ -2,7 +2,7 @@
 //!
 //! Two nodes can compare digests only at equal positions. This check needs no peer, so it also
 //! works on a lagging replica and in a group that is never idle. See
-//! `docs/adr/0145-a-reader-examines-itself.md`.
+//! `docs/adr/0024-detect-replica-corruption-with-state-hashes.md`.
 
 use std::time::Duration;
 

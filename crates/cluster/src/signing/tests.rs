@@ -317,7 +317,7 @@ fn a_signed_value_reads_as_it_did_before() {
 mod release {
     use super::*;
 
-    /// Prints the cost of signing and verifying; run with `--ignored --nocapture` (ADR 130).
+    /// Prints the cost of signing and verifying; run with `--ignored --nocapture` (ADR 9).
     #[test]
     #[ignore = "release check"]
     #[expect(clippy::disallowed_methods, clippy::cast_precision_loss, reason = "it measures")]

@@ -54,7 +54,7 @@ const WARN_INTERVAL: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 enum Blocked {
     #[error(
-        "a new cluster needs a `recovery_key` in the settings of its nodes: docs/recovery.md says how to make one"
+        "a new cluster needs a `recovery_key` in the settings of its nodes: docs/guides/recovery.md says how to make one"
     )]
     Unkeyed,
     #[error("a new cluster begins once n{0} answers: it may know one that exists")]

@@ -336,7 +336,7 @@ fn the_policies_of_aws_have_hardly_an_error() {
     assert_eq!(errors, ERRORS_OF_AWS);
 }
 
-/// The lists of codes in `docs/lint.md`, one for each level.
+/// The lists of codes in `docs/reference/lint.md`, one for each level.
 fn listed() -> String {
     let mut text = String::new();
     let mut level = None;
@@ -352,7 +352,7 @@ fn listed() -> String {
 
 #[test]
 fn the_document_lists_the_codes() {
-    let document = include_str!("../../../../docs/lint.md");
+    let document = include_str!("../../../../docs/reference/lint.md");
     let rows =
         document.lines().filter(|row| row.starts_with('|') && *row != "| code | what it means |");
     let rows: Vec<&str> = rows.collect();

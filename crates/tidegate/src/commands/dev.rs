@@ -48,7 +48,7 @@ pub(crate) struct Args {
     /// What the delays of the model are drawn from.
     #[arg(long, default_value_t = 1, value_name = "NUMBER")]
     propagation_seed: u64,
-    /// Accounts, users, keys, policies and roles to begin from, a TOML file (docs/testing.md). The cluster keeps everything in memory.
+    /// Accounts, users, keys, policies and roles to begin from, a TOML file (docs/guides/testing.md). The cluster keeps everything in memory.
     #[arg(long, value_name = "FILE")]
     seed: Option<PathBuf>,
     /// Keeps everything in memory: each start begins anew, and so does `tidegate dev reset`.

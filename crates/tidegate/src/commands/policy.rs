@@ -44,7 +44,7 @@ enum Command {
     WhatCan(what_can::Args),
     /// Who from outside an account or organization gets at resources. Needs no cluster.
     External(external::Args),
-    /// Runs files of cases, which docs/policy-tests.md explains: exit code 1 where one fails. Needs no cluster.
+    /// Runs files of cases, which docs/guides/policy-tests.md explains: exit code 1 where one fails. Needs no cluster.
     Test(test::Args),
 }
 

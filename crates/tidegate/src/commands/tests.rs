@@ -127,10 +127,10 @@ fn the_page_about_the_command_line_is_current() {
         writeln!(page, "- `--{}`: {help}", a.get_long().unwrap_or_default()).unwrap();
     }
     describe(&mut page, "tidegate", &mut root);
-    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/cli.md");
+    let path = std::path::Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/cli.md");
     if std::env::var_os("TIDEGATE_UPDATE").is_some() {
         std::fs::write(&path, &page).unwrap();
     }
     let written = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(written == page, "docs/cli.md is stale: run this test with TIDEGATE_UPDATE=1");
+    assert!(written == page, "docs/reference/cli.md is stale: run this test with TIDEGATE_UPDATE=1");
 }

@@ -1,7 +1,7 @@
 //! The admin endpoint of a development cluster: plain HTTP with JSON, for whoever may read the
 //! profile.
 //!
-//! Test suites in any language reset the cluster here and make faults. `docs/testing.md` lists the
+//! Test suites in any language reset the cluster here and make faults. `docs/guides/testing.md` lists the
 //! orders; each is a `POST` with `authorization: Bearer TOKEN`, and `GET /` shows what is set.
 
 mod orders;

@@ -290,7 +290,7 @@ fn the_page_about_explanations_shows_what_comes() {
   ]
 }"#;
     fs::write(folder.path().join("mfa-or-nothing.json"), policy).unwrap();
-    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/explain.md");
+    let page = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/explain.md");
     let page = fs::read_to_string(page).unwrap();
     let words = page.split("\ntidegate ").nth(1).unwrap().split("\n```").next().unwrap();
     let words: Vec<&str> = words.split_whitespace().filter(|word| *word != "\\").collect();

@@ -7,7 +7,7 @@ use crate::cases;
 use super::load;
 
 fn page() -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/policy-tests.md"))
+    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/policy-tests.md"))
         .unwrap()
 }
 
@@ -17,7 +17,7 @@ fn the_examples_of_the_page_pass() {
     let mut ran = 0;
     for block in page.split("```yaml file=").skip(1) {
         let (_, text) = block.split("```").next().unwrap().split_once('\n').unwrap();
-        let report = cases::run("docs/policy-tests.md", text, &load).unwrap();
+        let report = cases::run("docs/guides/policy-tests.md", text, &load).unwrap();
         let failed: Vec<String> = report.failed().map(ToString::to_string).collect();
         assert!(failed.is_empty(), "{}", failed.join("\n"));
         ran += report.results.len();
@@ -39,7 +39,7 @@ fn the_page_names_every_field() {
         let fields = fields(text);
         assert!(fields.len() > 5, "{fields:?}");
         for field in fields {
-            assert!(page.contains(&format!("`{field}`")), "docs/policy-tests.md has no `{field}`");
+            assert!(page.contains(&format!("`{field}`")), "docs/guides/policy-tests.md has no `{field}`");
         }
     }
 }

@@ -23,7 +23,7 @@ use super::{
 /// An account and what binds it.
 #[derive(Debug, clap::Args)]
 pub(crate) struct AccountArgs {
-    /// The account: what `aws iam get-account-authorization-details` writes, or a folder of policies; docs/backwards.md explains both.
+    /// The account: what `aws iam get-account-authorization-details` writes, or a folder of policies; docs/guides/policy-analysis.md explains both.
     #[arg(long, value_name = "PATH")]
     account: PathBuf,
     #[command(flatten)]
