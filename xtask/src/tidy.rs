@@ -291,7 +291,9 @@ fn documented(sources: &[Source]) -> Vec<String> {
     let missing =
         metrics.chain(settings).filter(|(_, name)| !operations.contains(&format!("`{name}`")));
     missing
-        .map(|(what, name)| format!("docs/guides/operations.md: the {what} `{name}` is not explained"))
+        .map(|(what, name)| {
+            format!("docs/guides/operations.md: the {what} `{name}` is not explained")
+        })
         .collect()
 }
 

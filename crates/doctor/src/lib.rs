@@ -241,8 +241,7 @@ fn recovery(samples: &[Sample], development: bool, found: &mut Findings) {
     let keys: BTreeSet<&str> = samples.iter().map(|s| s.own.node.recovery_key.as_str()).collect();
     if !development && keys.iter().all(|key| key.is_empty()) && !samples.is_empty() {
         let means = "no node has one: one that is taken over can begin a group anew that is without a quorum for two minutes";
-        let advice =
-            "make one, and name it in `recovery_key` of every node's settings: docs/guides/recovery.md";
+        let advice = "make one, and name it in `recovery_key` of every node's settings: docs/guides/recovery.md";
         found.add(Level::Warn, "recovery key", "cluster", means.to_owned(), advice);
     }
     for sample in samples.iter().filter(|_| keys.len() > 1) {
@@ -275,8 +274,7 @@ fn exposed(cluster: &DescribeClusterResponse, samples: &[Sample], found: &mut Fi
             .any(|s| s.sealing_key.is_empty() || node.sealing_keys.contains(&s.sealing_key))
         {
             let means = "this read replica opens the secrets of access keys: whoever takes it can sign as anybody";
-            let advice =
-                "give a `sealing_key` to the voters, and to no other node: docs/concepts/threat-model.md";
+            let advice = "give a `sealing_key` to the voters, and to no other node: docs/concepts/threat-model.md";
             found.add(Level::Warn, "secrets", &sample.name, means.to_owned(), advice);
         }
     }

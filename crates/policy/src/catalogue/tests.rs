@@ -96,8 +96,9 @@ fn the_actions_that_nodes_check_are_listed() {
 
 #[test]
 fn the_page_on_permissions_lists_all_of_tidegates_actions() {
-    let page =
-        fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/permissions.md"));
+    let page = fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/reference/permissions.md"),
+    );
     let page = page.unwrap();
     let rows = page.lines().filter_map(|line| line.strip_prefix("| `tidegate:"));
     let mut described: Vec<&str> = rows.filter_map(|row| row.split('`').next()).collect();

@@ -132,5 +132,8 @@ fn the_page_about_the_command_line_is_current() {
         std::fs::write(&path, &page).unwrap();
     }
     let written = std::fs::read_to_string(&path).unwrap_or_default();
-    assert!(written == page, "docs/reference/cli.md is stale: run this test with TIDEGATE_UPDATE=1");
+    assert!(
+        written == page,
+        "docs/reference/cli.md is stale: run this test with TIDEGATE_UPDATE=1"
+    );
 }

@@ -7,8 +7,10 @@ use crate::cases;
 use super::load;
 
 fn page() -> String {
-    fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/policy-tests.md"))
-        .unwrap()
+    fs::read_to_string(
+        Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/guides/policy-tests.md"),
+    )
+    .unwrap()
 }
 
 #[test]
@@ -39,7 +41,10 @@ fn the_page_names_every_field() {
         let fields = fields(text);
         assert!(fields.len() > 5, "{fields:?}");
         for field in fields {
-            assert!(page.contains(&format!("`{field}`")), "docs/guides/policy-tests.md has no `{field}`");
+            assert!(
+                page.contains(&format!("`{field}`")),
+                "docs/guides/policy-tests.md has no `{field}`"
+            );
         }
     }
 }
