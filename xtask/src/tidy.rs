@@ -1,6 +1,7 @@
 //! Repository conventions that the compiler does not check. Each check returns its violations.
 
 mod cycles;
+mod docs;
 mod imports;
 
 use std::{
@@ -158,38 +159,6 @@ fn dead_files(sources: &[Source]) -> Vec<String> {
         }
     }
     broken
-}
-
-/// Links between the documents lead somewhere.
-fn links(root: &Path, sources: &[Source]) -> Vec<String> {
-    let mut broken = Vec::new();
-    for source in sources.iter().filter(|s| s.path.extension().is_some_and(|e| e == "md")) {
-        for part in source.text.split("](").skip(1) {
-            let target = part.split([')', '#']).next().unwrap_or_default();
-            let outside = target.is_empty() || target.contains("://");
-            let at = root.join(&source.path).parent().map(|p| p.join(target));
-            if !outside && !at.is_some_and(|p| p.exists()) {
-                broken.push(format!(
-                    "{}: the link to `{target}` leads nowhere",
-                    source.path.display()
-                ));
-            }
-        }
-    }
-    broken
-}
-
-/// The index of the documents, `docs/README.md`, links every page below `docs`.
-fn indexed(sources: &[Source]) -> Vec<String> {
-    let folder = Path::new("docs");
-    let index = sources.iter().find(|s| s.path == folder.join("README.md"));
-    let index = index.map_or("", |s| s.text.as_str());
-    let pages = sources.iter().filter(|s| s.path.extension().is_some_and(|e| e == "md"));
-    let pages = pages.filter_map(|s| Some(s.path.strip_prefix(folder).ok()?.display()));
-    pages
-        .filter(|page| page.to_string() != "README.md" && !index.contains(&format!("]({page})")))
-        .map(|page| format!("docs/README.md: no link leads to `{page}`"))
-        .collect()
 }
 
 /// The rows of the table of crates in docs/reference/crates.md: name, kind, and what it may import.
@@ -425,8 +394,8 @@ fn broken(root: &Path) -> io::Result<Vec<String>> {
     let mut all = shape(&sources);
     all.extend(left_over(&sources));
     all.extend(dead_files(&sources));
-    all.extend(links(root, &sources));
-    all.extend(indexed(&sources));
+    all.extend(docs::links(root, &sources));
+    all.extend(docs::summary(&sources));
     all.extend(excerpts(&sources));
     all.extend(crate_graph(root, &architecture));
     all.extend(cycles::check(&sources, cycles::EXCEPTIONS));

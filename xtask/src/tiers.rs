@@ -26,6 +26,11 @@ pub(crate) const QUICK: &[Step] = &[
         requires: &[CARGO_DENY],
     },
     Step {
+        name: "book",
+        script: "mdbook build docs --dest-dir \"$TARGET/book\"",
+        requires: &[Requirement { description: "mdBook", probe: "mdbook --version" }],
+    },
+    Step {
         name: "buf",
         script: "tests/python/node_modules/.bin/buf lint",
         requires: &[TEST_TOOLS],

@@ -1,4 +1,4 @@
-"""The console over HTTPS, in a cluster that is bootstrapped as deploy/README.md describes."""
+"""The console over HTTPS, in a cluster that is bootstrapped as in docs/guides/deployment.md."""
 
 import base64
 import contextlib

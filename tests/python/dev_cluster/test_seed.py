@@ -1,4 +1,4 @@
-"""A seeded cluster: fixed IDs, and a reset before each test, as docs/guides/testing.md describes."""
+"""A seeded cluster: fixed IDs, and a reset before each test (docs/guides/testing.md)."""
 
 import json
 import subprocess

@@ -162,7 +162,7 @@ class Environment:
         return self.connection.caller(key, user["UserName"], arn)
 
     def decision_client(self) -> Caller:
-        """Creates a service that may request decisions about anyone, as in docs/guides/decisions.md."""
+        """Creates a service that can request decisions for any principal."""
         service = self.user()
         policy = "arn:aws:iam::aws:policy/TidegateDecisionClient"
         self.as_root("AttachUserPolicy", UserName=service.name, PolicyArn=policy)

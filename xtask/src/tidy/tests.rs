@@ -61,18 +61,6 @@ fn a_file_that_no_module_names_is_seen() {
 }
 
 #[test]
-fn a_page_that_the_index_does_not_link_is_seen() {
-    let tree = [
-        source("docs/README.md", "[a](a.md), [c](adr/c.md)"),
-        source("docs/a.md", ""),
-        source("docs/b.md", ""),
-        source("docs/adr/c.md", ""),
-        source("deploy/README.md", ""),
-    ];
-    assert_eq!(indexed(&tree), ["docs/README.md: no link leads to `b.md`"]);
-}
-
-#[test]
 fn the_table_of_crates_is_read() {
     let rows = table(
         "| crate | kind |\n|---|---|\n| `a` | pure | words | none |\n| `b` | shell | words | a, c |",
