@@ -41,10 +41,24 @@ EXCLUDED = {
 # `--dist loadfile` runs each test file on one worker, so the slow pages are spread over several
 # files. All pages that are not listed here belong to the group "other".
 GROUPS = {
-    "tutorials": {"README.md", "docs/getting-started/authorization.md", "docs/getting-started/cluster.md", "docs/getting-started/eventual-consistency.md", "docs/guides/testing.md"},
-    "operations": {"docs/guides/deployment.md", "docs/guides/operations.md", "docs/guides/upgrade.md"},
+    "tutorials": {
+        "README.md",
+        "docs/getting-started/authorization.md",
+        "docs/getting-started/cluster.md",
+        "docs/getting-started/eventual-consistency.md",
+        "docs/guides/testing.md",
+    },
+    "operations": {
+        "docs/guides/deployment.md",
+        "docs/guides/operations.md",
+        "docs/guides/upgrade.md",
+    },
     "recovery": {"docs/guides/recovery.md", "docs/concepts/threat-model.md"},
-    "clients": {"docs/guides/aws-clients.md", "docs/guides/decisions.md", "docs/guides/federation.md"},
+    "clients": {
+        "docs/guides/aws-clients.md",
+        "docs/guides/decisions.md",
+        "docs/guides/federation.md",
+    },
 }
 # Limits for a page that hangs. The first is below pytest's timeout, to report which block it was.
 TIMEOUT_SECONDS = 800
